@@ -1,7 +1,15 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import type * as localNetwork from '@instar/local-network'
 import { compare, type Compared, type Measurement } from './measurement/measurement.js'
 
+/** A built clone of Instar, with its functions that start peers and run commands. */
+export type Build = typeof localNetwork & {
+  readonly clone: string
+  readonly fixture: (name: string) => string
+}
+
+export const ownClone = join(import.meta.dirname, '../../..')
 const otherBuild = 'other build'
 
 /** Returns the label for results that were measured in another checkout of Instar (`--against`). */
@@ -17,6 +25,18 @@ export function compareWithOtherBuild({ samples, caseOf = name => name, ...rest 
     const pair = new Map([[name, own]]).set(otherBuild, other)
     return compare({ ...rest, samples: pair, baselines: [otherBuild], caseOf }).filter(each => each.baseline !== null)
   })
+}
+
+/** Loads the build of a clone. */
+export async function buildOf(clone = ownClone): Promise<Build> {
+  const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
+  return { ...(await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
+}
+
+/** Returns one subject for this build, and one for the build of `--against`. */
+export async function inEachBuild(name: string, against?: string): Promise<{ name: string; build: Build }[]> {
+  const own = { name, build: await buildOf() }
+  return against === undefined ? [own] : [own, { name: ofOtherBuild(name), build: await buildOf(against) }]
 }
 
 /** Imports a built module of another clone of Instar. @param file the path of the module below `packages` */

@@ -1,20 +1,12 @@
 import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { Phase } from '@instar/core'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { fixture } from '../fixture.js'
-import { store } from '../fixtures/store.js'
-import { importFrom } from '../other-build.js'
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { store } from '../fixtures/store.js'
+import { buildOf, importFrom, type Build } from '../other-build.js'
 import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
 import { reached } from '../spread/spread-times.js'
 import { CheckedCalls } from './checked-calls.js'
-
-/** The modules that must come from the measured build of Instar. */
-interface Build {
-  readonly createLocalNetwork: typeof createLocalNetwork
-  readonly fixture: typeof fixture
-  readonly store: typeof store
-}
 
 /** Processor time, traffic and memory are given per peer. `cpu` is the sum for joining and for the good release. */
 export const fleetUnits = {
@@ -41,7 +33,6 @@ export interface FleetInit {
   readonly progress: (text: string) => void
 }
 
-/** Older builds have this schedule too, so `--against` can compare them. */
 const schedule = 'canary:1%,10%,50%'
 const startedAtOnce = 4
 const lowPriority = 10
@@ -49,20 +40,12 @@ const patienceMs = 600_000
 
 /** Starts real peers, releases patches under calls and kills, and stops all peers again. */
 export async function measureFleet(init: FleetInit): Promise<FleetSample> {
-  const build = init.clone === undefined ? { createLocalNetwork, fixture, store } : await importBuild(init.clone)
+  const build = await buildOf(init.clone)
   const network = await build.createLocalNetwork({ classes: [build.fixture('store')] })
   try {
     return await new Fleet({ ...init, build }, network).measure()
   } finally {
     await network.stop()
-  }
-}
-
-async function importBuild(clone: string): Promise<Build> {
-  return {
-    ...(await importFrom<Pick<Build, 'createLocalNetwork'>>(clone, 'local-network/dist/index.js')),
-    ...(await importFrom<Pick<Build, 'fixture'>>(clone, 'bench/dist/fixture.js')),
-    ...(await importFrom<Pick<Build, 'store'>>(clone, 'bench/dist/fixtures/store.js'))
   }
 }
 
@@ -88,9 +71,10 @@ class Fleet {
     const before = this.#usage()
     await this.#join()
     const joined = this.#usage()
+    const fixture = await importFrom<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
     const client = await this.#network.client()
     const calls = new CheckedCalls(
-      peers.map(({ id }) => client.object(build.store, id, { version: 1, deadlineMs: 120_000 }))
+      peers.map(({ id }) => client.object(fixture.store, id, { version: 1, deadlineMs: 120_000 }))
     )
     try {
       await this.#releasePatch()
@@ -142,9 +126,7 @@ class Fleet {
     const { peers } = this.#network
     const modules = [this.#init.build.fixture('store-patch')]
     peers.slice(1).forEach(lowerPriority)
-    // Only older builds read `command`.
-    const release = { modules, schedule, stable: '2s', command: 'patch' }
-    await this.#network.upgrade(this.#first, release)
+    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s' })
     const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
     const killed = peers.slice(-Math.ceil(peers.length / 10))
     for (const [i, peer] of killed.entries()) {

@@ -6,7 +6,7 @@ import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
 import { loadUnits } from '../measurement/load.js'
 import { compare } from '../measurement/measurement.js'
-import { compareWithOtherBuild, importFrom, ofOtherBuild } from '../other-build.js'
+import { compareWithOtherBuild, buildOf, ofOtherBuild } from '../other-build.js'
 import { findInTree, totalCpuTimeMs } from '../processes/usage.js'
 import type { Suite, SuiteContext } from '../suite.js'
 import { assertTools, download, runWrk, startNginx, type Destination, type RequestLoad } from './tools.js'
@@ -51,7 +51,7 @@ export const httpSuite: Suite = {
       ]
       const scoped = [{ name: withToken, ...instar, headers: await scopedHeaders(instar.network) }]
       if (context.against !== undefined) {
-        const other = await start(await importFrom(context.against, 'local-network/dist/index.js'))
+        const other = await start(await buildOf(context.against))
         subjects.push({ name: ofOtherBuild('Instar'), ...other })
         scoped.push({ name: ofOtherBuild(withToken), ...other, headers: await scopedHeaders(other.network) })
       }

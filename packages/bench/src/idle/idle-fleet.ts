@@ -1,10 +1,8 @@
 import { execFileSync } from 'node:child_process'
 import { setTimeout as wait } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { invariant } from '@instar/core'
-import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
-import type { fixture } from '../fixture.js'
-import { importFrom } from '../other-build.js'
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { buildOf } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
 import { dayMs, headerBytes, type Specimen } from './model.js'
 
@@ -13,7 +11,6 @@ export const lossUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as
 
 /** A longer time is reported as this one. */
 const lossMsMax = 150_000
-const ownClone = fileURLToPath(new URL('../../../..', import.meta.url))
 
 /** Real peers of one build, which get no calls and no releases. */
 export class IdleFleet {
@@ -29,12 +26,8 @@ export class IdleFleet {
 
   /** @param other - the folder of another clone, or undefined for this build */
   static async create(other: string | undefined, context: SuiteContext): Promise<IdleFleet> {
-    const clone = other ?? ownClone
-    const build = {
-      ...(await importFrom<{ createLocalNetwork: typeof createLocalNetwork }>(clone, 'local-network/dist/index.js')),
-      ...(await importFrom<{ fixture: typeof fixture }>(clone, 'bench/dist/fixture.js'))
-    }
-    return new IdleFleet(clone, await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
+    const build = await buildOf(other)
+    return new IdleFleet(build.clone, await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
   }
 
   async start(count: number): Promise<void> {

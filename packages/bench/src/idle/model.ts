@@ -31,65 +31,44 @@ type Compress = (plain: Uint8Array, bytesMax: number) => Uint8Array
 
 interface Pings {
   readonly everyMs: number
-  /** Builds that repeat their announcements have neither of these. */
-  readonly idleRounds?: number
-  readonly fewMembers?: number
+  readonly idleRounds: number
+  readonly fewMembers: number
 }
 
 /** Returns the megabytes that a peer sends in a day, and the kilobytes that it sends for one roll call. */
 export async function modelIdleDay(specimen: Specimen, members: number, connections: number) {
   const { pingLimits } = await importFrom<{ pingLimits: Pings }>(specimen.clone, 'network/dist/overlay/limits.js')
-  const { everyMs, idleRounds = 1, fewMembers = Infinity } = pingLimits
-  const repeats = pingLimits.idleRounds === undefined
+  const { everyMs, idleRounds, fewMembers } = pingLimits
   const keys = await Promise.all(Array.from({ length: members }, () => generateKeyPair('Ed25519')))
   const ids = keys.map(key => key.publicKey.toString())
   const pingMs = everyMs * (connections > fewMembers ? idleRounds : 1)
   const pings = connections * pingBytes * (dayMs / pingMs + dayMs / keepAliveMs)
-  const syncs = ((await syncBytes(specimen, ids, connections, repeats)) * dayMs) / syncMs
-  const rollCall = repeats ? { bytes: 0, perDay: 0 } : await simulateRollCall(specimen.clone, ids, connections)
-  const life = repeats ? repeatBytes(specimen, members, connections) : rollCall.bytes * rollCall.perDay
-  return { sent: (pings + syncs + life) / 1e6, 'roll call': rollCall.bytes / 1e3 }
+  const syncs = ((await syncBytes(specimen, ids)) * dayMs) / syncMs
+  const rollCall = await simulateRollCall(specimen.clone, ids, connections)
+  return { sent: (pings + syncs + rollCall.bytes * rollCall.perDay) / 1e6, 'roll call': rollCall.bytes / 1e3 }
 }
 
 /** Returns the bytes of both ends for one exchange between peers that agree. */
-async function syncBytes(specimen: Specimen, ids: string[], connections: number, repeats: boolean): Promise<number> {
+async function syncBytes(specimen: Specimen, ids: string[]): Promise<number> {
   const { clone, network, envelope, documents } = specimen
   const build = {
     ...(await importFrom<{ encodeMessage(message: object): Uint8Array }>(clone, 'network/dist/sync/messages.js')),
     ...(await importFrom<{ headsOf: typeof headsOf; restoreTrust: typeof restoreTrust }>(clone, 'signer/dist/index.js'))
   }
-  const peers = ids.slice(0, repeats ? connections + 1 : 2).map(peer => {
+  const peers = ids.slice(0, 2).map(peer => {
     return { peer, addresses: [`/ip4/127.0.0.1/tcp/${randomInt(32_768, 61_000)}/p2p/${peer}`], lastSeenMs: Date.now() }
   })
   const hello = {
     ...{ type: 'hello', network, version: 1, chainId: randomBytes(32).toString('hex'), clockMs: Date.now() },
     ...{ heads: build.headsOf(build.restoreTrust(network, documents)), peers, certificates: [] }
   }
-  const both = repeats
-    ? [
-        { known: ids.slice(1).map(id => [id, 1, 9]), announcements: [envelope], ages: [0] },
-        { known: [], announcements: [envelope, envelope], ages: [0, 300] }
-      ]
-    : [
-        { known: [[ids.at(-1), 1, 9, true]], announcements: [envelope], digest: [randomBytes(9).toString('base64')] },
-        { known: [], announcements: [], digest: [] }
-      ]
-  const { compress } = repeats
-    ? { compress: (plain: Uint8Array) => plain }
-    : await importFrom<{ compress: Compress }>(clone, 'network/dist/overlay/compression.js')
+  const both = [
+    { known: [[ids.at(-1), 1, 9, true]], announcements: [envelope], digest: [randomBytes(9).toString('base64')] },
+    { known: [], announcements: [], digest: [] }
+  ]
+  const { compress } = await importFrom<{ compress: Compress }>(clone, 'network/dist/overlay/compression.js')
   const sizes = both.map(each => compress(build.encodeMessage({ ...hello, ...each }), Infinity).length)
   return sizes.reduce((sum, size) => sum + messageBytes + size, streamBytes)
-}
-
-/** Returns the daily bytes of an older build's repeats. Each goes to the rest of the mesh, and is offered to all other neighbours. */
-function repeatBytes({ envelope }: Specimen, members: number, connections: number): number {
-  const [mesh, topicBytes, idBytes, offeredSeconds] = [Math.min(connections, 5), 96, 34, 6]
-  const perSecond = Math.min(1, members / 600)
-  const copies = perSecond * (mesh - 1) * (envelope.length + topicBytes + messageBytes)
-  const idsPerOffer = perSecond * offeredSeconds
-  const offerBytes = (1 - Math.exp(-idsPerOffer)) * (topicBytes + messageBytes) + idsPerOffer * idBytes
-  const offers = ((connections - mesh) * offerBytes) / Math.min(offeredSeconds, Math.ceil(connections / 3))
-  return ((copies + offers) * dayMs) / 1000
 }
 
 interface RollCall {

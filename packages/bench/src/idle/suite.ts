@@ -31,15 +31,14 @@ export const idleSuite: Suite = {
 
 /** Measures all builds at the same time, because idle peers do not compete for the processor. */
 async function measure(context: SuiteContext, fleets: readonly IdleFleet[], count: number): Promise<void> {
-  const { quick, against, only, report } = context
+  const { quick, only, report } = context
   function show(name: string, units: Record<string, string>, results: ReadonlyArray<Record<string, number>>): void {
     const samples = new Map(results.map((sample, i) => [i === 0 ? name : 'other build', [sample]]))
     const caseOf = (subject: string) => (subject === name ? name : ofOtherBuild(name))
     compare({ suite: 'idle', samples, units, baselines: ['other build'], caseOf }).forEach(report)
   }
   if (only?.test('bytes') ?? true) {
-    // Older builds repeat their announcements every ten minutes.
-    const spanMs = quick ? minute : against === undefined ? 3 * minute : 10 * minute
+    const spanMs = quick ? minute : 3 * minute
     const idle = await Promise.all(fleets.map(fleet => fleet.measureIdle(quick ? minute / 2 : 2 * minute, spanMs)))
     const units = { sent: 'MB/day', connections: 'per peer' }
     show(

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { store } from '../fixtures/store.js'
-import { importFrom } from '../other-build.js'
+import { importFrom, type Build } from '../other-build.js'
 import { findInTree, memoryMB, ownMemoryMB } from '../processes/usage.js'
-import type { Build, Rest } from './subjects.js'
+import type { Rest } from './subjects.js'
 
 const patienceMs = 600_000
 

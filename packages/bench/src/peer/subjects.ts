@@ -2,17 +2,9 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import type { createLocalNetwork, LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/local-network'
+import type { Build } from '../other-build.js'
 import { cpuTimeMs, endedChildrenMs, memoryMB } from '../processes/usage.js'
-
-/** The entry points for starting peers and running commands from one clone of Instar. */
-export interface Build {
-  readonly createLocalNetwork: typeof createLocalNetwork
-  readonly instarPath: string
-  readonly clone: string
-  /** Returns the path of a built module in the clone's `fixtures/`. */
-  readonly fixture: (name: string) => string
-}
 
 export interface Rest {
   /** How long a process is left idle before the measurement starts. The measurement itself lasts equally long. */

@@ -1,8 +1,6 @@
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { buildOf, ofOtherBuild, type Build } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { measureAfterReleases, measureBesideProgram } from './memory.js'
 import {
@@ -12,14 +10,12 @@ import {
   measureCommand,
   measureNetwork,
   measurePeer,
-  measureProgram,
-  type Build
+  measureProgram
 } from './subjects.js'
 
 type Sample = Readonly<Record<string, number>>
 type Subject = readonly [name: string, measure: () => Sample | Promise<Sample>]
 
-const ownClone = fileURLToPath(new URL('../../../..', import.meta.url))
 const baseline = 'bare Node'
 
 export const peerSuite: Suite = {
@@ -27,7 +23,7 @@ export const peerSuite: Suite = {
   summary: 'start, memory and idle cost of a peer, compared with bare libp2p and bare Node (Linux only)',
   async run(context) {
     const { runs, quick, against, signal, report } = context
-    const own = await buildOf(ownClone)
+    const own = await buildOf()
     const other = against === undefined ? undefined : await buildOf(against)
     const eachBuild = (name: string, measure: (build: Build) => Sample | Promise<Sample>): Subject[] => [
       [name, () => measure(own)],
@@ -70,15 +66,5 @@ export const peerSuite: Suite = {
       1,
       eachBuild(`${count} peers know each other`, build => measureNetwork(build, count, signal))
     )
-  }
-}
-
-async function buildOf(clone: string): Promise<Build> {
-  const { createLocalNetwork } = await importFrom<Build>(clone, 'local-network/dist/index.js')
-  return {
-    createLocalNetwork,
-    instarPath: join(clone, 'packages/cli/bin/instar.js'),
-    clone,
-    fixture: name => join(clone, `packages/bench/dist/fixtures/${name}.js`)
   }
 }

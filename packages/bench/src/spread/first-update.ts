@@ -6,9 +6,9 @@ import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type * as localNetwork from '@instar/local-network'
+import { instarVersion } from '@instar/core'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { buildOf, ofOtherBuild, ownClone } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
 import { Lines } from './lines.js'
 
@@ -19,10 +19,11 @@ interface Build {
   readonly installed: string
 }
 
-const ownClone = join(import.meta.dirname, '../../../..')
 const [nextRelease, otherRelease] = ['first update, next release', 'first update, to the other build']
 /** The next release changes one in so many of Instar's modules. */
 const editEvery = 10
+/** A number that peers of this build and of its predecessor both take. */
+const nextNumber = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
 
 /** Measures the bytes of a first update: to a next release, and with `--against` also from each build to the code of the other one. */
 export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
@@ -74,7 +75,7 @@ function writeUpdate(folder: string, { clone, installed }: Build, isEdited: bool
   const edit = (path: string, change: (text: string) => string): void =>
     writeFileSync(join(folder, path), change(readFileSync(join(folder, path), 'utf8')))
   for (const path of globSync('packages/*/package.json', { cwd: folder }))
-    edit(path, text => text.replace(/"version": "[\d.]+"/, `"version": "${nextNumber()}"`))
+    edit(path, text => text.replace(/"version": "[\d.]+"/, `"version": "${nextNumber}"`))
   if (!isEdited) return
   const modules = globSync('packages/*/dist/**/*.js', { cwd: folder }).filter(path => !path.includes('/bundled/'))
   for (const [i, path] of modules.sort().entries())
@@ -87,23 +88,17 @@ function writeUpdate(folder: string, { clone, installed }: Build, isEdited: bool
     rmSync(join(folder, path), { recursive: true })
 }
 
-/** Returns a number that peers of this build and of its predecessor both take. */
-function nextNumber(): string {
-  const { version } = JSON.parse(readFileSync(join(ownClone, 'package.json'), 'utf8')) as { version: string }
-  return version.replace(/\d+$/, patch => String(Number(patch) + 1))
-}
-
 /** Publishes an update at a peer that runs from the clone. Returns the bytes that reach an installed peer until it has the update. */
 async function fetchUpdate({ clone, installed }: Build, update: string): Promise<number> {
-  const { createLocalNetwork, runInstar } = await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')
+  const { createLocalNetwork, runInstar } = await buildOf(clone)
   const network = await createLocalNetwork({ classes: [join(clone, 'packages/bench/dist/fixtures/bench-class.js')] })
   const lines = new Lines()
   try {
     const [publisher, receiver] = [network.addPeer('publisher'), network.addPeer('receiver')]
-    await publisher.start({ env: (await lines.addMachine()).env })
+    await publisher.start({ enter: (await lines.addMachine()).enter })
     const machine = await lines.addMachine()
     const instar = join(installed, 'packages/cli/bin/instar.js')
-    await receiver.start({ env: machine.env, instar, words: ['--set', 'selfUpdate=true'] })
+    await receiver.start({ enter: machine.enter, instar, words: ['--set', 'selfUpdate=true'] })
     await receiver.until('serves', ({ served }) => served !== undefined)
     const before = machine.traffic().received
     const places = ['--data', publisher.dataDirectory, '--keys', network.keysDirectory]

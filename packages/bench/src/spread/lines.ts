@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 
 /** A network namespace with one line to the other machines. */
 export interface Machine {
-  /** Variables that move a starting peer to this machine. Older builds have no option for that. */
-  readonly env: Readonly<Record<string, string>>
+  /** The command that runs a peer on this machine. */
+  readonly enter: readonly string[]
   /** The bytes on its line so far, with all headers. */
   traffic(): { readonly received: number; readonly sent: number }
 }
@@ -26,9 +26,7 @@ export class Lines {
       const counters = /wan: *(.*)/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1]?.split(/ +/) ?? []
       return { received: Number(counters[0]), sent: Number(counters[8]) }
     }
-    const enter = `process.execve('/usr/bin/env', ['env', '-u', 'NODE_OPTIONS', 'nsenter', '--net', '--target=${pid}',
-      ...process.argv.map(word => word.replace('/ip4/127.0.0.1/', '/ip4/0.0.0.0/'))], { ...process.env })`
-    return { env: { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(enter)}` }, traffic }
+    return { enter: ['nsenter', '--net', `--target=${pid}`], traffic }
   }
 
   stop(): void {

@@ -7,7 +7,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type * as localNetwork from '@instar/local-network'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { buildOf, inEachBuild, ownClone, type Build } from '../other-build.js'
 import { cpuTimeMs, endedChildrenMs, watchPeakMemory } from '../processes/usage.js'
 import type { SuiteContext } from '../suite.js'
 import { Lines, type Machine } from './lines.js'
@@ -30,7 +30,6 @@ interface Series {
   readonly releases: readonly ((folder: string) => void)[]
 }
 
-const ownClone = join(import.meta.dirname, '../../../..')
 const programFolder = join(import.meta.dirname, '../http/program')
 const units = {
   received: 'MB',
@@ -77,10 +76,7 @@ const allSeries: readonly Series[] = [
 /** Measures releases of real software between network namespaces, beside `rsync`, `tar` and another build. */
 export async function measurePrograms(context: SuiteContext): Promise<void> {
   const { only, against, runs = 1, report, progress } = context
-  const builds = Object.entries({
-    Instar: ownClone,
-    ...(against !== undefined && { [ofOtherBuild('Instar')]: against })
-  })
+  const builds = await inEachBuild('Instar', against)
   for (const series of allSeries.filter(({ name }) => only?.test(name) ?? !context.quick)) {
     const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
     try {
@@ -94,15 +90,15 @@ export async function measurePrograms(context: SuiteContext): Promise<void> {
       const add = (i: number, subject: string, sample: Sample) =>
         results[i]?.set(subject, [...(results[i].get(subject) ?? []), sample])
       for (let run = 1; run <= runs; run++) {
-        for (const [subject, clone] of builds) {
+        for (const { name: subject, build } of builds) {
           progress(`${series.name}: ${subject}, run ${run}`)
-          for (const [i, sample] of (await releaseAll(clone, series, folders, context.signal)).entries())
+          for (const [i, sample] of (await releaseAll(build, series, folders, context.signal)).entries())
             add(i, subject, sample)
         }
         if (series.comparesDeltas) {
           progress(`${series.name}: without deltas, run ${run}`)
           // In a network that never had the first release, the second one has no base.
-          for (const sample of await releaseAll(ownClone, series, folders.slice(1, 2), context.signal))
+          for (const sample of await releaseAll(await buildOf(), series, folders.slice(1, 2), context.signal))
             add(1, 'without deltas', sample)
         }
         for (const [i, folder] of folders.entries())
@@ -143,13 +139,12 @@ function measureTools({ uplinkMbits }: Series, folder: string, copy: string, isF
 type Member = Machine & { readonly peer: localNetwork.LocalPeer }
 
 async function releaseAll(
-  clone: string,
+  build: Build,
   series: Series,
   folders: readonly string[],
   signal: AbortSignal
 ): Promise<Sample[]> {
-  const build = await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')
-  const firstModule = join(clone, 'packages/bench/dist/fixtures/bench-program.js')
+  const firstModule = build.fixture('bench-program')
   const network = await (series.isPlain
     ? createPlainNetwork(build)
     : build.createLocalNetwork({ classes: [firstModule] }))
@@ -159,7 +154,7 @@ async function releaseAll(
       await lines.addMachine(series.uplinkMbits),
       network.addPeer(`peer ${network.peers.length}`)
     ]
-    await peer.start({ env: machine.env, words: ['--allow-programs'] })
+    await peer.start({ enter: machine.enter, words: ['--allow-programs'] })
     return { ...machine, peer }
   }
   const release = async (via: localNetwork.LocalPeer, module: string): Promise<void> => {
@@ -202,7 +197,7 @@ async function releaseAll(
   }
 }
 
-async function createPlainNetwork(build: typeof localNetwork): Promise<localNetwork.LocalNetwork> {
+async function createPlainNetwork(build: Build): Promise<localNetwork.LocalNetwork> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
   const places = ['--data', join(directory, 'peer-1'), '--keys', join(directory, 'keys')]
   const program = ['--program', programFolder, '--ready', '/about', '--', '{node}', 'main.js', '{port}']
@@ -210,7 +205,7 @@ async function createPlainNetwork(build: typeof localNetwork): Promise<localNetw
   return new build.LocalNetwork(directory)
 }
 
-async function runOrThrow(build: typeof localNetwork, words: readonly string[]): Promise<void> {
+async function runOrThrow(build: Build, words: readonly string[]): Promise<void> {
   const { code, err } = await build.runInstar(words)
   if (code !== 0) throw new Error(err)
 }

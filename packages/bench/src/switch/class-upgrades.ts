@@ -1,10 +1,9 @@
-import * as thisBuild from '@instar/local-network'
 import { compare } from '../measurement/measurement.js'
 import { measureInTurns } from '../measurement/rounds.js'
 import { median } from '../measurement/statistics.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
-import { StorePeer, switchUnits, type Build, type Shape, type SwitchSample } from './store-peer.js'
+import { StorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
 
 const megabytes = { full: [1, 100, 256, 1024], quick: [1, 16] }
 const paces = { full: [500, 5000, Infinity], quick: [500] }
@@ -36,11 +35,8 @@ type Run = Partial<Record<Event, SwitchSample | undefined>> & { restartMs?: numb
 /** Measures the calls to a class during each event of an upgrade, for each size of the state and each kind of upgrade. */
 export async function measureClassUpgrades(context: SuiteContext, rounds: number): Promise<void> {
   const { quick, against } = context
-  const other = against === undefined ? undefined : await importFrom<Build>(against, 'local-network/dist/index.js')
-  const subjects = shapes.flatMap(shape => [
-    { name: shape, shape, build: thisBuild },
-    ...(other === undefined ? [] : [{ name: ofOtherBuild(shape), shape, build: other }])
-  ])
+  const subjects: Subject[] = []
+  for (const shape of shapes) subjects.push(...(await inEachBuild(shape, against)).map(each => ({ ...each, shape })))
   for (const size of quick ? megabytes.quick : megabytes.full)
     for (const pace of quick ? paces.quick : paces.full)
       await measureLoad(context, rounds, subjects, { bytes: size * 2 ** 20, pace })
@@ -54,7 +50,7 @@ async function measureLoad(context: SuiteContext, rounds: number, all: readonly 
   const subjects = all
     .map(subject => {
       const wanted = events.filter(event => only?.test(caseOf(event, subject.name)) ?? true)
-      const restart = subject.build === thisBuild && (only?.test(restartCase) ?? true)
+      const restart = subject.name === subject.shape && (only?.test(restartCase) ?? true)
       return { ...subject, events: new Set(wanted), restart }
     })
     .filter(subject => subject.events.size > 0 || subject.restart)

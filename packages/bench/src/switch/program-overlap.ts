@@ -1,30 +1,26 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
-import { createLocalNetwork } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
 
 interface Subject {
   readonly name: string
-  readonly build: { readonly createLocalNetwork: typeof createLocalNetwork }
+  readonly build: Build
   /** The module of version 2. */
   readonly next: string
 }
 
 const caseOf = (name: string): string => `program without data, 3 s to start: ${name}`
 
-/** Compares the upgrade of a program with and without an overlap. The other build gets no overlap, because 0.2.0 has none. */
+/** Compares the upgrade of a program with and without an overlap. */
 export async function measureOverlap(context: SuiteContext, rounds: number): Promise<void> {
   const { against, signal, report } = context
-  const other =
-    against === undefined ? undefined : await importFrom<Subject['build']>(against, 'local-network/dist/index.js')
   const subjects: Subject[] = [
-    { name: 'overlap', build: { createLocalNetwork }, next: 'slow-program-overlap' },
-    { name: 'upgrade', build: { createLocalNetwork }, next: 'slow-program-next' },
-    ...(other === undefined ? [] : [{ name: ofOtherBuild('upgrade'), build: other, next: 'slow-program-next' }])
+    ...(await inEachBuild('overlap', against)).map(each => ({ ...each, next: 'slow-program-overlap' })),
+    ...(await inEachBuild('upgrade', against)).map(each => ({ ...each, next: 'slow-program-next' }))
   ]
   const samples = await measureCases(context, { subjects, rounds, caseOf, measure: each => upgrade(each, signal) })
   const baselines = ['upgrade', ofOtherBuild('upgrade')]

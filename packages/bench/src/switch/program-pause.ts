@@ -8,28 +8,18 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as wait } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
-import { createLocalNetwork } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
-
-interface Build {
-  readonly createLocalNetwork: typeof createLocalNetwork
-}
 
 const hourMs = 3_600_000
 
 /** Compares the pause of a program's upgrade with a restart by hand. The pause is the longest time between two successful answers. */
 export async function measureProgramPauses(context: SuiteContext, rounds: number): Promise<void> {
   const { quick, against, signal, report } = context
-  const other = against === undefined ? undefined : await importFrom<Build>(against, 'local-network/dist/index.js')
-  const subjects = [
-    { name: 'restart by hand', build: undefined },
-    { name: 'upgrade', build: { createLocalNetwork } },
-    ...(other === undefined ? [] : [{ name: ofOtherBuild('upgrade'), build: other }])
-  ]
+  const subjects = [{ name: 'restart by hand', build: undefined }, ...(await inEachBuild('upgrade', against))]
   const share = quick ? 0.05 : 1
   for (const [place, fill] of [
     [`${2 * share} GB in ${41_000 * share} files`, fillFiles],

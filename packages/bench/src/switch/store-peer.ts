@@ -1,8 +1,9 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { join } from 'node:path'
 import { defined } from '@instar/core'
-import type { createLocalNetwork, runInstar, LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { fixture } from '../fixture.js'
+import type { Build } from '../other-build.js'
 import { store } from '../fixtures/store.js'
 import { fill } from './fill.js'
 import { PacedCaller, type Mark } from './paced-caller.js'
@@ -12,12 +13,6 @@ import { PacedCaller, type Mark } from './paced-caller.js'
  * and `whole` runs one transform while calls wait.
  */
 export type Shape = 'patch' | 'twin' | 'entries' | 'whole'
-
-/** The functions with which one build of Instar starts peers and runs commands. */
-export interface Build {
-  readonly createLocalNetwork: typeof createLocalNetwork
-  readonly runInstar: typeof runInstar
-}
 
 interface StorePeerInit {
   readonly build: Build

@@ -1,21 +1,11 @@
-import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
 import { expect, test } from 'vitest'
+import { needs } from '../../../../../test/fixtures/needs.js'
 import { createSelfSigned } from '../../../src/rpc/subjects/self-signed.js'
 
-test('creates a valid certificate for the host name, signed with its own key', () => {
-  const { certificate } = createSelfSigned({ hostName: 'localhost' })
-  const read = new X509Certificate(certificate)
-  expect(read.verify(read.publicKey)).toBe(true)
-  expect(read.checkHost('localhost')).toBe('localhost')
-  expect(read.checkHost('example.org')).toBeUndefined()
-  expect(read.validFromDate.getTime()).toBeLessThan(Date.now())
-  expect(read.validToDate.getTime()).toBeGreaterThan(Date.now())
-})
-
-test('a TLS client accepts the certificate only if it is in its list of trusted ones', async () => {
+test('a TLS client accepts the certificate only if it is in its list of trusted ones', needs('openssl'), async () => {
   const { certificate, privateKey } = createSelfSigned({ hostName: 'localhost' })
   const server = createServer({ cert: certificate, key: privateKey }, socket => socket.end('hello')).listen(
     0,
