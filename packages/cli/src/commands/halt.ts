@@ -85,7 +85,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
   const begun = after.versions.filter(
     ({ version, phase }) => (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
   )
-  const isEnding = ({ phase }: VersionStatus) => target !== 'all' && phase !== 'trial'
+  const isEnding = ({ stop, phase }: VersionStatus) => target !== 'all' && stop !== undefined && phase !== 'trial'
   const warnings = begun.map(each =>
     isEnding(each)
       ? `The upgrade to v${each.version} has already begun. The peer cancels it, or rolls it back if it can.`

@@ -102,11 +102,6 @@ export class PeerEnd {
     }
   }
 
-  /** Whether a request has no answer yet. */
-  get isWaiting(): boolean {
-    return this.#pending.size > 0
-  }
-
   receive(message: FromHost): void {
     if ('event' in message) {
       this.#init.events[message.event](message.value as never)

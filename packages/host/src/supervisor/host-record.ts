@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
-import { killHostAndHelpers, statFields } from '@instar/sandbox'
+import { killHostAndHelpers, readProc, statFields } from '@instar/sandbox'
 
 interface Entry {
   readonly boot: string
@@ -73,7 +73,7 @@ export async function endOrphans(
     const path = join(directory, name)
     const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
     const recorded = await readFile(path, 'utf8')
-    if (pid !== undefined && isSame(pid, recorded) && isHost(commandLineOf(pid))) {
+    if (pid !== undefined && isSame(pid, recorded) && isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))) {
       log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
       await end(pid, recorded)
       ended.push(pid)
@@ -110,13 +110,5 @@ function entryOf(pid: number): Entry | undefined {
   } catch {
     // There is no such process, or the system has no /proc.
     return undefined
-  }
-}
-
-function commandLineOf(pid: number): readonly string[] {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
-  } catch {
-    return []
   }
 }

@@ -1,5 +1,5 @@
 import { backoffMs, InstarError, messageOf } from '@instar/core'
-import { refreshTimestamp, renewalDue, type Expiry, type RenewalDue } from '@instar/signer'
+import { refreshTimestamp, renewalDue, type RenewalDue } from '@instar/signer'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
 import type { OnlineSigner } from './online-signer.js'
@@ -11,8 +11,6 @@ export interface RenewalInit {
   readonly audit: Pick<AuditLog, 'append'>
   /** Whether enough other peers disagree with this peer's clock. The peer signs nothing while they do. */
   readonly isClockWrong?: () => boolean
-  /** How long new documents are valid. Default: the values of the signer package. */
-  readonly expiry?: Partial<Expiry>
   readonly wallMs: () => number
   readonly monoMs: () => number
   readonly random?: () => number
@@ -135,7 +133,7 @@ export class Renewal {
       this.#checkIn(this.#checkEveryMs)
       return
     }
-    const due = renewalDue(this.#init.trust.state(), this.#init.wallMs(), this.#init.expiry)
+    const due = renewalDue(this.#init.trust.state(), this.#init.wallMs())
     const atMs = due === undefined ? undefined : this.#dueMs(due)
     this.#show(atMs, due === undefined ? undefined : this.#problem)
     if (due === undefined || atMs === undefined) {
@@ -176,7 +174,7 @@ export class Renewal {
   async #sign({ why }: RenewalDue): Promise<void> {
     const { trust, signer, audit } = this.#init
     const state = trust.state()
-    const { documents } = await refreshTimestamp(state, signer.keysFor(state), this.#init.wallMs(), this.#init.expiry)
+    const { documents } = await refreshTimestamp(state, signer.keysFor(state), this.#init.wallMs())
     // Write to the audit log before other peers can see the document.
     await audit.append(...documents.map(document => ({ event: 'signed' as const, why, ...summaryOf(document) })))
     for (const document of documents) {

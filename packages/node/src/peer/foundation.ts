@@ -64,7 +64,6 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
       const entry = engine.state.roster.get(peer)
       return entry !== undefined && isAdmitted(engine.state, entry, readNow())
     },
-    ...defined({ sameMachine: options.sameMachine }),
     store,
     log
   })

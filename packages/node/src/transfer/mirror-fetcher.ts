@@ -110,7 +110,6 @@ async function* readExtent(
 interface HttpOptions {
   /** The variables that name a proxy. Default: none. */
   readonly env?: Environment
-  readonly signal?: AbortSignal | undefined
   readonly timeouts?: Timeouts
 }
 
@@ -139,10 +138,9 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
     const url = new URL([place, ...path].map(encodeURIComponent).join('/'), base)
     const silent = new AbortController()
     const tooLate = AbortSignal.timeout(wholeMs + Math.ceil(bytesMax / bytesPerMsMin))
-    const signal = AbortSignal.any([silent.signal, tooLate, ...(init.signal === undefined ? [] : [init.signal])])
+    const signal = AbortSignal.any([silent.signal, tooLate])
     const timer = setTimeout(() => silent.abort(), silenceMs)
-    const toError = (thrown: unknown): unknown =>
-      toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
+    const toError = (thrown: unknown): unknown => toFetchError(thrown, url, signal.aborted)
     try {
       const response = await get(url, signal).catch((thrown: unknown) => {
         throw toError(thrown)
@@ -202,9 +200,8 @@ async function* partsOf(
   }
 }
 
-function toFetchError(thrown: unknown, url: URL, stopped: boolean, late: boolean): unknown {
+function toFetchError(thrown: unknown, url: URL, late: boolean): unknown {
   if (thrown instanceof InstarError) return thrown
-  if (stopped) return new InstarError('Stopped', 'Reading the mirror was stopped.', { cause: thrown })
   if (late) {
     return new InstarError(
       'Timeout',

@@ -1,6 +1,5 @@
 import { encodeDescriptor, InstarError } from '@instar/core'
 import { encodeDocument } from '../metadata/document.js'
-import type { Expiry } from '../metadata/expiry.js'
 import { trust } from '../trust/trust.js'
 import type { TrustState } from '../trust/state.js'
 import { adopt, assertAuthorized, snapshotNumbersOf, refreshTimestamp, type OnlineKeys } from './online.js'
@@ -34,8 +33,7 @@ export async function finishProposals(
   proposals: readonly Proposal[],
   trusted: TrustState,
   onlineKeys: OnlineKeys | undefined,
-  nowMs: number,
-  expiry: Partial<Expiry> = {}
+  nowMs: number
 ): Promise<FinishedProposals> {
   const documents: Uint8Array[] = []
   let state = trusted
@@ -48,7 +46,7 @@ export async function finishProposals(
   // snapshot until the missing document is signed.
   if (onlineKeys !== undefined && snapshotNumbersOf(state) !== undefined) {
     assertAuthorized(state, onlineKeys)
-    const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
+    const joined = await refreshTimestamp(state, onlineKeys, nowMs)
     for (const document of joined.documents) {
       const taken = trust(state, document, nowMs)
       // Skip the new timestamp if the peer already has a timestamp that expires later.

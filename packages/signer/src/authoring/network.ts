@@ -2,7 +2,7 @@ import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descrip
 import type { Keystore } from '../keys/keystore.js'
 import { canonicalHash, type JsonObject } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
+import { defaultExpiry } from '../metadata/expiry.js'
 import { privateRoot } from '../metadata/root.js'
 import { soundQuorum } from '../metadata/tolerance.js'
 import { emptyTrust } from '../trust/state.js'
@@ -27,7 +27,6 @@ export interface NetworkInit {
   /** Builds the descriptor of version 1 from the network id. */
   readonly descriptor: (network: string) => Descriptor
   readonly nowMs: number
-  readonly expiry?: Partial<Expiry>
   /**
    * How many keys of each role must sign. For root and targets, the default is the lowest threshold that tolerates one dishonest key
    * holder. If such a role has fewer than four keys, the default is a simple majority. The other roles default to 1.
@@ -66,9 +65,8 @@ export interface CreatedNetwork {
  */
 export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> {
   const { keystore, nowMs } = init
-  const expiry = { ...defaultExpiry, ...init.expiry }
   const roles = rolesOf(init)
-  const root = rootBody(1, roles, toExpires(nowMs + expiry.rootMs))
+  const root = rootBody(1, roles, toExpires(nowMs + defaultExpiry.rootMs))
   const rootSigned = init.isPrivate === true ? { ...root, instar: privateRoot } : root
   const network = canonicalHash(rootSigned)
   const descriptor = encodeGenesis(init.descriptor(network), network)
@@ -77,14 +75,14 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const expires = (ms: number) => toExpires(nowMs + ms)
   const numbers = { targets: 1, halt: 1, admission: 1 }
   const tokens = init.token === undefined ? [] : [[tokensPath, { format: 1, tokens: [init.token] }] as const]
-  const admission = delegatedBody('admission', 1, tokens, expires(expiry.admissionMs))
+  const admission = delegatedBody('admission', 1, tokens, expires(defaultExpiry.admissionMs))
   const documents = {
     root: await sign('root', rootSigned),
-    targets: await sign('targets', targetsBody(1, [genesis], expires(expiry.targetsMs), delegationsJson(roles))),
-    halt: await sign('halt', delegatedBody('halt', 1, [], expires(expiry.haltMs))),
+    targets: await sign('targets', targetsBody(1, [genesis], expires(defaultExpiry.targetsMs), delegationsJson(roles))),
+    halt: await sign('halt', delegatedBody('halt', 1, [], expires(defaultExpiry.haltMs))),
     admission: await sign('admission', withMarked(admission, init.marked ?? [])),
-    snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(expiry.snapshotMs))),
-    timestamp: await sign('timestamp', timestampBody(1, 1, expires(expiry.timestampMs)))
+    snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(defaultExpiry.snapshotMs))),
+    timestamp: await sign('timestamp', timestampBody(1, 1, expires(defaultExpiry.timestampMs)))
   }
   const inOrder = [...Object.values(documents), descriptor]
   inOrder.reduce((state, document) => adopt(state, document, nowMs), emptyTrust(network))

@@ -1,4 +1,4 @@
-import { defaultExpiry, livesTooLong, type Expiry } from '../metadata/expiry.js'
+import { defaultExpiry, livesTooLong } from '../metadata/expiry.js'
 import { isDominated, rolesBehindSnapshot, matchesSnapshot } from '../trust/online-registers.js'
 import type { TrustState } from '../trust/state.js'
 import { snapshotNumbersOf } from './online.js'
@@ -19,8 +19,8 @@ export interface RenewalDue {
  * Returns the time at which {@link refreshTimestamp} must be called next (§5). Returns undefined if this peer is too far behind to sign a
  * snapshot. That is the case if a required document is missing, or if the peer lacks the targets document listed in the current snapshot.
  */
-export function renewalDue(state: TrustState, nowMs: number, expiry: Partial<Expiry> = {}): RenewalDue | undefined {
-  const { timestampMs, snapshotMs } = { ...defaultExpiry, ...expiry }
+export function renewalDue(state: TrustState, nowMs: number): RenewalDue | undefined {
+  const { timestampMs, snapshotMs } = defaultExpiry
   const { snapshot, timestamp } = state
   if (snapshotNumbersOf(state) === undefined) return undefined
   const absent = snapshot === undefined ? [] : rolesBehindSnapshot(snapshot, state)

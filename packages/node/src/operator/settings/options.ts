@@ -74,8 +74,6 @@ export interface PeerOptions {
   readonly onLog?: (line: string) => void
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
-  /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
-  readonly sameMachine?: boolean
   /** Set by the `instar` command, which can restart the peer as another release. Says which release this is. Without it, a peer takes no updates. */
   readonly runsAs?: 'installed' | 'current' | 'candidate'
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
