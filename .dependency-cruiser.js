@@ -51,19 +51,7 @@ const arrows = {
   ],
   'local-network': ['core', 'node', 'client', 'cli'],
   examples: ['core', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'local-network'],
-  bench: [
-    'core',
-    'signer',
-    'scheduler',
-    'simulator-runtime',
-    'bundler',
-    'rpc',
-    'node',
-    'client',
-    'cli',
-    'local-network',
-    'examples'
-  ]
+  bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'local-network', 'examples']
 }
 
 const pure = '^packages/(core|scheduler|planner)/src/'

@@ -161,7 +161,7 @@ export class Roster {
     return this.#tallies
   }
 
-  /** Forces the next step to run the rules and recount all peers. Tests and benchmarks use the full recount as their baseline. */
+  /** Forces the next step to run the rules and recount all peers. Tests use the full recount as their baseline. */
   dropTallies(): void {
     this.#tallies = undefined
   }

@@ -39,7 +39,7 @@ export interface Foundation extends PartsInit {
 }
 
 export async function createFoundation(init: PartsInit): Promise<Foundation> {
-  const { options, config, seed, directory, journal, log, faults } = init
+  const { config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
   const serviceConfig = await ConfigFile.open(directory.paths.serviceConfig)
   const events = new PeerEvents()

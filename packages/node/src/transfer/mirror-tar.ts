@@ -31,7 +31,7 @@ export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array |
   }
   const write: Parameters<typeof replaceFile>[1] = handle => {
     addAll().catch((thrown: unknown) => archive.destroy(thrown as Error))
-    return pipeline(archive, chunks => writeFile(handle, chunks))
+    return pipeline(archive, chunks => writeFile(handle, chunks as AsyncIterable<Buffer>))
   }
   return onDisk(file, () => replaceFile(file, write, 0o644))
 }

@@ -1,5 +1,6 @@
 import { encodeDescriptor, InstarError } from '@instar/core'
 import { encodeDocument } from '../metadata/document.js'
+import type { Expiry } from '../metadata/expiry.js'
 import { trust } from '../trust/trust.js'
 import type { TrustState } from '../trust/state.js'
 import { adopt, assertAuthorized, snapshotNumbersOf, refreshTimestamp, type OnlineKeys } from './online.js'
@@ -33,7 +34,8 @@ export async function finishProposals(
   proposals: readonly Proposal[],
   trusted: TrustState,
   onlineKeys: OnlineKeys | undefined,
-  nowMs: number
+  nowMs: number,
+  expiry: Partial<Expiry> = {}
 ): Promise<FinishedProposals> {
   const documents: Uint8Array[] = []
   let state = trusted
@@ -46,7 +48,7 @@ export async function finishProposals(
   // snapshot until the missing document is signed.
   if (onlineKeys !== undefined && snapshotNumbersOf(state) !== undefined) {
     assertAuthorized(state, onlineKeys)
-    const joined = await refreshTimestamp(state, onlineKeys, nowMs)
+    const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
     for (const document of joined.documents) {
       const taken = trust(state, document, nowMs)
       // Skip the new timestamp if the peer already has a timestamp that expires later.

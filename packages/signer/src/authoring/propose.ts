@@ -1,7 +1,7 @@
 import { InstarError } from '@instar/core'
 import { canonicalBytes, field, hashOf, positiveInteger, type JsonObject } from '../metadata/canonical.js'
 import { documentBytesMax, isDelegated, parseExpires } from '../metadata/document.js'
-import { defaultExpiry } from '../metadata/expiry.js'
+import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
 import { firstNumber, numberLimit } from '../metadata/numbers.js'
 import { delegatorOf } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
@@ -14,6 +14,7 @@ import { baseOf, lastNumberOf, registerOf, type ProposedRole } from './register.
 export interface ProposeInit {
   readonly trusted: TrustState
   readonly nowMs: number
+  readonly expiry?: Partial<Expiry>
   /** Overrides the document number, to skip a number that another signed document already has. Root documents cannot skip numbers. */
   readonly number?: number
 }
@@ -29,7 +30,7 @@ export function propose<Kind extends ProposalKind>(
   const base = baseOf(trusted, role)
   const version = init.number ?? nextNumber(trusted, role)
   assertNumber(trusted, role, version)
-  const expires = toExpires(nowMs + defaultExpiry[`${role}Ms`])
+  const expires = toExpires(nowMs + { ...defaultExpiry, ...init.expiry }[`${role}Ms`])
   const body = next(trusted, change, { base, version, expires })
   assertReadable(role, body)
   return Object.freeze({
