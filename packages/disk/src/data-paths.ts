@@ -73,11 +73,6 @@ export function bundlesFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).bundles
 }
 
-/** The folder of the object's state. */
-export function stateFolderOf(dataDirectory: string): string {
-  return dataPaths(dataDirectory).state
-}
-
 /** Resolves the links in a path, whose end need not exist. */
 export function realPathOf(path: string): string {
   return existsSync(path) ? realpathSync.native(path) : join(realPathOf(dirname(path)), basename(path))

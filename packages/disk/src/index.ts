@@ -1,5 +1,5 @@
 export { AppendOnlyFile } from './append-only-file.js'
-export { dataPaths, realPathOf, type DataPaths, bundleFolderOf, bundlesFolderOf, stateFolderOf } from './data-paths.js'
+export { dataPaths, realPathOf, type DataPaths, bundleFolderOf, bundlesFolderOf } from './data-paths.js'
 export { onDisk, isLocked, toDiskError } from './disk-errors.js'
 export { syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
 export { sizeOfFolder, sizeWithin } from './folder-size.js'
