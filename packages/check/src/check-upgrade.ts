@@ -3,7 +3,7 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assertNodeVersion, defined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
-import { mergeCoverage, noCoverage, type Coverage } from './coverage/gaps.js'
+import { mergeCoverage, noCoverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { NetworkSpecification } from './network-specification.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
@@ -89,8 +89,7 @@ async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Pr
   const stop = (): void => void Promise.all(examiners.map(each => each.close()))
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
-    const counts = { histories: 0, calls: 0, events: 0 }
-    const { failed, coverage, unrepeated } = await examineAll(init, unitsOf(init, hasNetwork), examiners, counts)
+    const { failed, counts, coverage, unrepeated } = await examineAll(init, unitsOf(init, hasNetwork), examiners)
     const failure = failed === undefined ? undefined : await explain(failed)
     init.signal?.throwIfAborted()
     return {
@@ -161,16 +160,8 @@ interface Failed {
  * Runs the generated tests in several processes. If several tests fail, returns the one with the lowest number, so that the result does not
  * depend on which process is faster.
  */
-async function examineAll(
-  init: CheckUpgradeInit,
-  units: readonly Unit[],
-  examiners: readonly Examiner[],
-  counts: { histories: number; calls: number; events: number }
-): Promise<{
-  readonly failed: Failed | undefined
-  readonly coverage: Coverage
-  readonly unrepeated: CheckFailure | undefined
-}> {
+async function examineAll(init: CheckUpgradeInit, units: readonly Unit[], examiners: readonly Examiner[]) {
+  const counts = { histories: 0, calls: 0, events: 0 }
   const timeMs = init.budget?.timeMs ?? defaultBudget.timeMs
   const startMs = performance.now()
   let next = 0
@@ -198,7 +189,7 @@ async function examineAll(
       }
     })
   )
-  return { failed: failures.sort((a, b) => a.at - b.at)[0], coverage, unrepeated }
+  return { failed: failures.sort((a, b) => a.at - b.at)[0], counts, coverage, unrepeated }
 }
 
 /** A busy machine can fail a history once. A mistake that depends on chance may need several runs to show again. */

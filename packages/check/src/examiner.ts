@@ -2,7 +2,6 @@ import { join } from 'node:path'
 import { invariant } from '@instar/core'
 import { seededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
-import type { Coverage } from './coverage/gaps.js'
 import { inTimeZone, ordinaryZone } from './history/clock.js'
 import { HistorySource } from './history/generate.js'
 import { rehearse } from './history/rehearse.js'
@@ -27,10 +26,7 @@ export interface Unit {
   readonly number: number
 }
 
-export interface Examined {
-  readonly calls: number
-  readonly events: number
-  readonly coverage: Coverage
+export interface Examined extends Pick<HistoryResult, 'calls' | 'events' | 'coverage'> {
   /** The failure, with the whole sequence of calls and events that led to it. */
   readonly failure: CheckFailure | undefined
 }

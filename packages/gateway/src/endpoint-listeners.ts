@@ -37,18 +37,14 @@ export class EndpointListeners {
   readonly #open = new Map<string, { readonly endpoint: BoundEndpoint; readonly listener: RunningListener }>()
   #program: ProgramPlan | undefined
   #endpoints: readonly BoundEndpoint[] = []
-  #problems: readonly string[] = []
+  /** One sentence for each binding at which the peer does not listen. */
+  problems: readonly string[] = []
   readonly #inTurn = pLimit(1)
   #retry: NodeJS.Timeout | undefined
   #isStopped = false
 
   constructor(init: EndpointListenersInit) {
     this.#init = init
-  }
-
-  /** One sentence for each binding at which the peer does not listen. */
-  get problems(): readonly string[] {
-    return this.#problems
   }
 
   /** Opens and closes listeners to suit the program that starts next. Never rejects. */
@@ -102,9 +98,9 @@ export class EndpointListeners {
     }
     const problems = []
     for (const endpoint of endpoints) problems.push(await this.#maybeListen(endpoint))
-    this.#problems = problems.filter(each => each !== undefined)
+    this.problems = problems.filter(each => each !== undefined)
     clearTimeout(this.#retry)
-    if (this.#problems.length > 0)
+    if (this.problems.length > 0)
       this.#retry = setTimeout(() => void this.follow(this.#program, this.#endpoints), retryMs)
     this.#init.onChange()
   }

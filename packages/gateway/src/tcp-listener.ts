@@ -78,12 +78,8 @@ export class TcpListener {
 
   /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<string> {
-    this.url = await listenAt(
-      this.#server,
-      parseListenAddress(this.#init.settings.address, 'tcp'),
-      'tcp',
-      this.#init.endpoint
-    )
+    const at = parseListenAddress(this.#init.settings.address, 'tcp')
+    this.url = await listenAt(this.#server, at, 'tcp', this.#init.endpoint)
     this.#server.on('error', error => this.#init.log.warn(`a TCP connection was not accepted: ${error.message}`))
     return this.url
   }

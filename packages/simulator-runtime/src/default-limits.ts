@@ -1,33 +1,59 @@
 import type { HostPlan } from '@instar/core'
-import type { HostRuntimeLimits } from './host-types.js'
 
-export const defaultLimits: HostRuntimeLimits = {
+export const defaultLimits = {
+  /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
   lockedMsMax: 10_000,
+  /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
   sessionsMax: 2048,
+  /**
+   * The maximum number of outcomes stored for idle sessions. Above this limit, the caller with the most outcomes loses its least recently
+   * used session.
+   */
   outcomesMax: 16_384,
+  /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
   sessionWindow: 256,
+  /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
   keptAnswerBytesMax: 4096,
+  /** The maximum number of queued commands. Further commands get `Busy`. */
   commandsWaitingMax: 10_000,
+  /** The maximum number of concurrent queries. Further queries get `Busy`. */
   queriesMax: 10_000,
+  /** The maximum number of concurrent flows. Further flows get `Busy`. */
   flowsMax: 1000,
+  /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */
   lateCallBytesMax: 64 * 1024 * 1024,
+  /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
   simulationMsMax: 1000,
+  /**
+   * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command
+   * blocks the running version's commands (P2).
+   */
   futureCommandMsMax: 5000,
+  /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
   buildSliceMs: 2,
+  /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
   buildLastRoundMax: 64,
+  /** The longest timeout that a caller can request. */
   remainingMsMax: 3_600_000,
+  /** How many calls to other peers can wait in the outbox. A command that would send more gets `Busy`. */
   outboxCallsMax: 10_000,
+  /** The maximum number of queued calls per receiver, so that calls to one unreachable peer cannot fill the outbox. */
   outboxCallsPerPeerMax: 1000,
+  /** The maximum total size of all calls in the outbox. */
   outboxBytesMax: 64 * 1024 * 1024,
+  /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
   outboxAgeMsMax: 24 * 3_600_000,
+  /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   outboxAttemptsMin: 5,
+  /** The timeout for one attempt to deliver an outbox call. */
   outboxAttemptMs: 30_000,
+  /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
   outboxRetryMsMin: 100,
   outboxRetryMsMax: 30_000
 }
 
 /** Returns the limits of a host. The operator can raise those that make a simulation object fail. */
-export function limitsOf({ limits: { limitFactor = 1 } }: HostPlan): HostRuntimeLimits {
+export function limitsOf({ limits: { limitFactor = 1 } }: HostPlan): typeof defaultLimits {
   return {
     ...defaultLimits,
     simulationMsMax: defaultLimits.simulationMsMax * limitFactor,

@@ -433,7 +433,8 @@ export class HostRuntime {
   }
 }
 
-interface CopyOptions {
+/** Cancels a copy of the state, and follows its progress. */
+export interface CopyOptions {
   readonly signal: AbortSignal
   /** Called after each batch of the state has been copied. */
   readonly onProgress: (progress: CopyProgress) => void

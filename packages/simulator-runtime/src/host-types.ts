@@ -6,6 +6,7 @@ import type { Deadlines } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { MemberList } from './members.js'
+import type { defaultLimits } from './default-limits.js'
 
 /** Everything that a host runtime gets from the process that contains it. */
 export interface HostRuntimeInit {
@@ -107,57 +108,7 @@ export interface HostLog {
 }
 
 /** Limits of one host, so that no queue grows without bound. Calls beyond the limits are refused. */
-export interface HostRuntimeLimits {
-  /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
-  readonly lockedMsMax: number
-  /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
-  readonly sessionsMax: number
-  /**
-   * The maximum number of outcomes stored for idle sessions. Above this limit, the caller with the most outcomes loses its least recently
-   * used session.
-   */
-  readonly outcomesMax: number
-  /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
-  readonly sessionWindow: number
-  /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
-  readonly keptAnswerBytesMax: number
-  /** The maximum number of queued commands. Further commands get `Busy`. */
-  readonly commandsWaitingMax: number
-  /** The maximum number of concurrent queries. Further queries get `Busy`. */
-  readonly queriesMax: number
-  /** The maximum number of concurrent flows. Further flows get `Busy`. */
-  readonly flowsMax: number
-  /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */
-  readonly lateCallBytesMax: number
-  /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
-  readonly simulationMsMax: number
-  /**
-   * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command
-   * blocks the running version's commands (P2).
-   */
-  readonly futureCommandMsMax: number
-  /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
-  readonly buildSliceMs: number
-  /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
-  readonly buildLastRoundMax: number
-  /** The longest timeout that a caller can request. */
-  readonly remainingMsMax: number
-  /** How many calls to other peers can wait in the outbox. A command that would send more gets `Busy`. */
-  readonly outboxCallsMax: number
-  /** The maximum number of queued calls per receiver, so that calls to one unreachable peer cannot fill the outbox. */
-  readonly outboxCallsPerPeerMax: number
-  /** The maximum total size of all calls in the outbox. */
-  readonly outboxBytesMax: number
-  /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
-  readonly outboxAgeMsMax: number
-  /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
-  readonly outboxAttemptsMin: number
-  /** The timeout for one attempt to deliver an outbox call. */
-  readonly outboxAttemptMs: number
-  /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
-  readonly outboxRetryMsMin: number
-  readonly outboxRetryMsMax: number
-}
+export type HostRuntimeLimits = Readonly<typeof defaultLimits>
 
 /** A call from this object to the object of another peer. */
 export interface OutgoingCall {

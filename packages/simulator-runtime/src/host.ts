@@ -13,7 +13,7 @@ export type {
 } from './host-types.js'
 export { isErrorOfIgnoredCall } from './call/open-calls.js'
 export { encodeMembers, type ListedMember } from './members.js'
-export { HostRuntime } from './host-runtime.js'
+export { HostRuntime, type CopyOptions } from './host-runtime.js'
 export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
 export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'

@@ -18,4 +18,4 @@ export { areSameContracts, isOnSameState, revisionsOf, type TestVersions } from 
 export type { Database } from '@instar/disk/level'
 export { encodeMembers, MemberList, standInId, type ClassMembers } from './members.js'
 export { ignorable, isErrorOfIgnoredCall } from './call/open-calls.js'
-export { peerCallFailed } from './call/peer-calls.js'
+export { createStub, peerCallFailed } from './call/peer-calls.js'

@@ -55,7 +55,7 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
         await note(nameOf(call))
         const { method, args } = call
         const copies = (await reference.rewritten()).filter(each => each.revision === revision)
-        const answer = await reference.call(revision, method, args, moment)
+        const answer = await reference.call(call, moment)
         lines.pop()
         await note(answer === undefined ? nameOf(call) : callWords(call, answer))
         if (answer !== undefined) chooser.remember(call, answer)
@@ -87,7 +87,7 @@ async function assertViews(
   for (const probe of probes) {
     for (const { revision, side, object } of rewritten) {
       if (reference.revisionOf(probe.version) !== revision) continue
-      const expected = await reference.ask(revision, probe.method, probe.args, moment)
+      const expected = await reference.ask(probe, moment)
       const actual = await object.call(probe.method, probe.args, moment)
       if (expected === undefined || sameAnswer(actual, expected)) continue
       if (isError(expected) && expected.code === 'OutOfContract') throw flawed('type', expected.message)

@@ -184,7 +184,7 @@ class Runner {
     const isCommand = contractOf(lineage, call.version).methods[call.method]?.kind === 'command'
     const stored = () => this.#real.stored.entriesOf(revision === current ? 'object' : revision)
     const storedBefore = isCommand && hasCompleteState(lineage, revision, current) ? await stored() : undefined
-    const besideBefore = beside === undefined ? undefined : await this.#askReference(beside)
+    const besideBefore = beside === undefined ? undefined : await this.#reference.ask(beside, this.#real.moment)
     this.#real.recorder.begin()
     const id = isCommand ? this.#real.nextCommandId() : undefined
     const { scheduled } = this.#real
@@ -196,7 +196,7 @@ class Runner {
     await this.#check(call, answer, () => this.#compare(call, answer))
     await this.#note(callWords(call, answer), call.version)
     if (storedBefore !== undefined && !isError(answer)) this.#coverage.changed(call, storedBefore, await stored())
-    const besideAfter = beside === undefined ? undefined : await this.#askReference(beside)
+    const besideAfter = beside === undefined ? undefined : await this.#reference.ask(beside, this.#real.moment)
     if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return
     for (const each of besideAnswers) {
       await this.#judge
@@ -213,15 +213,11 @@ class Runner {
       await compareShadowRun(run, this.#run.reference, this.#chooser.probes, moment)
     if (await this.#judge.isRefused(call, answer)) return
     const revision = revisionOf(this.#run.lineage, call.version)
-    const expected = await this.#reference.call(revision, call.method, call.args, moment, each =>
+    const expected = await this.#reference.call(call, moment, each =>
       // If the call failed, do not compare its effects. The comparison of its answer below gives a clearer report.
       isError(answer) ? undefined : this.#judge.observed(revision, each)
     )
     if (expected !== undefined) this.#judge.compare(call, answer, expected)
-  }
-
-  #askReference({ version, method, args }: Call): Promise<Answer | undefined> {
-    return this.#reference.ask(revisionOf(this.#run.lineage, version), method, args, this.#real.moment)
   }
 
   /** Repeats the last command. The object must return the stored answer instead of running the command again (§12). */
@@ -244,7 +240,7 @@ class Runner {
     )
     for (const probe of this.#chooser.probes) {
       if (!this.#life.serves(probe.version) || reverse?.changes?.includes(probe.method) === true) continue
-      const expected = await this.#askReference(probe)
+      const expected = await this.#reference.ask(probe, moment)
       const mayBeFaulty = expected === undefined || (isError(expected) && expected.code === 'OutOfContract')
       if (mayBeFaulty && (await this.#ownFaults?.isFaulty(probe, moment)) === true) continue
       recorder.begin()

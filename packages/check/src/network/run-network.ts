@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { CallError, dependsOnCode, messageOf, type CallErrorCode } from '@instar/core'
 import type { Contract, StubOf } from '@instar/simulator-runtime'
-import { seededRandom } from '@instar/simulator-runtime/internal'
+import { seededRandom, createStub } from '@instar/simulator-runtime/internal'
 import {
   createTestNetwork,
   type NodeCall,
@@ -285,24 +285,14 @@ class Runner {
     const version = node.versionFor(contract)
     if (version === undefined)
       throw new TypeError(`${node.name} does not serve this contract of ${contract.name}. Ask serves() first`)
-    const stub = (method: string) => [
-      method,
-      (...args: unknown[]) => {
-        const { nowMs: startMs, agreesOnMembers } = this.#network
-        const troubled = [...this.#nodes.values()].filter(each => !agreesOnMembers || !each.isUp || !each.isConnected)
-        const begun = {
-          startMs,
-          endMs: Infinity,
-          outcome: 'unknown',
-          disturbed: new Set(troubled.map(each => each.name))
-        } as const
-        return this.#call(
-          { node, version, call: { ...begun, action: client.action, node: node.name, method, args } },
-          client.name
-        )
-      }
-    ]
-    return Object.fromEntries(Object.keys(contract.methods).map(stub)) as StubOf<C>
+    return createStub(contract, (method, args) => {
+      const { nowMs: startMs, agreesOnMembers } = this.#network
+      const troubled = [...this.#nodes.values()].filter(each => !agreesOnMembers || !each.isUp || !each.isConnected)
+      const disturbed = new Set(troubled.map(each => each.name))
+      const begun = { startMs, endMs: Infinity, outcome: 'unknown', disturbed } as const
+      const call = { ...begun, action: client.action, node: node.name, method, args }
+      return this.#call({ node, version, call }, client.name)
+    })
   }
 
   async #call(made: Made, caller: string): Promise<unknown> {

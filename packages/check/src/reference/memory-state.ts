@@ -1,11 +1,9 @@
 import {
   type Access,
-  type EntrySource,
   entriesOf,
   Layer,
   toBytes,
   type ByteKey,
-  type KeyRange,
   View,
   decodedValue,
   pathOf
@@ -72,14 +70,14 @@ export class MemoryState {
   /** Runs `use` on a copy of the state, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
   async change<T>(use: (state: StateView) => T | Promise<T>, onWrite?: (key: ByteKey) => void): Promise<T> {
     const written = new Layer()
-    const result = await use(new View(new MemoryAccess([this.#committed, written], written, onWrite), prefix))
+    const result = await use(new View(accessTo([this.#committed, written], written, onWrite), prefix))
     this.#committed.absorb(written)
     for (const [key, value] of written.entries) if (value === null) this.#committed.entries.delete(key)
     return result
   }
 
   view(): StateView {
-    return new View(new MemoryAccess([this.#committed]), prefix)
+    return new View(accessTo([this.#committed]), prefix)
   }
 
   /** Returns all entries as text, in the order of their keys. Equal states give equal text. */
@@ -89,46 +87,25 @@ export class MemoryState {
   }
 }
 
-class MemoryAccess implements Access {
-  readonly #layers: readonly Layer[]
-  readonly #written: Layer | undefined
-  readonly #onWrite: ((key: ByteKey) => void) | undefined
-
-  constructor(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void) {
-    this.#layers = layers
-    this.#written = written
-    this.#onWrite = onWrite
-  }
-
-  read(key: ByteKey): Buffer | undefined {
-    for (const layer of [...this.#layers].reverse()) {
-      const found = layer.get(key)
-      if (found !== undefined) return found ?? undefined
-    }
-    return undefined
-  }
-
-  write(key: ByteKey, value: Buffer | null): void {
-    if (this.#written === undefined) throw new TypeError('this state is only read')
-    this.#onWrite?.(key)
-    this.#written.entries.set(key, value)
-  }
-
-  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
-    const found = entriesOf(this.#layers, range, reverse).filter((each): each is [string, Buffer] => each[1] !== null)
-    const left = (limit < 0 ? found : found.slice(0, limit)).reverse()
-    return {
-      next: async count => left.splice(-count).reverse(),
-      close: async () => undefined
-    }
-  }
-
-  begin(): void {
-    // Nothing to do, because no operation in memory can be interrupted.
-  }
-
-  end(): void {
-    // Nothing to do, because no operation in memory can be interrupted.
+function accessTo(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void): Access {
+  return {
+    read: key => layers.findLast(layer => layer.entries.has(key))?.get(key) ?? undefined,
+    write(key, value) {
+      if (written === undefined) throw new TypeError('this state is only read')
+      onWrite?.(key)
+      written.entries.set(key, value)
+    },
+    entries(range, reverse, limit) {
+      const found = entriesOf(layers, range, reverse).filter((each): each is [string, Buffer] => each[1] !== null)
+      const left = (limit < 0 ? found : found.slice(0, limit)).reverse()
+      return {
+        next: async count => left.splice(-count).reverse(),
+        close: async () => undefined
+      }
+    },
+    // No operation in memory can be interrupted.
+    begin: () => undefined,
+    end: () => undefined
   }
 }
 

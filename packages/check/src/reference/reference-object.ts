@@ -13,7 +13,8 @@ import {
   toCallError,
   seededRandom,
   validate,
-  Configs
+  Configs,
+  createStub
 } from '@instar/simulator-runtime/internal'
 import type { CheckedClass } from '../versions.js'
 import { MemoryState } from './memory-state.js'
@@ -147,14 +148,12 @@ export class ReferenceObject {
       members: ({ name }, options) => memberListOf(this.#definition).select(name, options?.group),
       now: () => moment.now,
       random,
-      peer: (peer, contract) => {
-        const fail = (name: string) => () =>
+      peer: (peer, contract) =>
+        createStub(contract, name =>
           ignorable(Promise.reject(peerCallFailed(peerUnreachable(), { facade, peer, contract, name }) as Error))
-        return Object.fromEntries(Object.keys(contract.methods).map(each => [each, fail(each)])) as never
-      },
+        ),
       // Ignore calls to other peers, because they cannot affect this object.
-      after: (_peer, contract) =>
-        Object.fromEntries(Object.keys(contract.methods).map(each => [each, () => undefined])) as never,
+      after: (_peer, contract) => createStub(contract, () => undefined) as never,
       // Timers never fire in a history of one node. The generated tests call the timers' commands directly.
       setTimer: (name, contract) => context.after(name, contract) as never,
       clearTimer: () => undefined,

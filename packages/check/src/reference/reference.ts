@@ -13,6 +13,7 @@ import {
 import { Link, type Executed, type Side } from './link.js'
 import { isError, ReferenceObject, type Answer, type RequestMoment } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
+import type { Call } from './calls.js'
 
 /** Returns the calls that the checked code ran at one version during a request. Returns `undefined` if nothing was observed. */
 export type Observed = (revision: number) => readonly Equivalent[] | 'opaque' | undefined
@@ -136,13 +137,8 @@ export class Reference {
   }
 
   /** @returns `undefined` if the answers of the version cannot be predicted */
-  async ask(
-    revision: number,
-    method: string,
-    args: readonly unknown[],
-    moment: RequestMoment
-  ): Promise<Answer | undefined> {
-    return this.#members.get(revision)?.call(method, args, moment)
+  async ask({ version, method, args }: Call, moment: RequestMoment): Promise<Answer | undefined> {
+    return this.#members.get(this.revisionOf(version))?.call(method, args, moment)
   }
 
   /**
@@ -151,12 +147,11 @@ export class Reference {
    * @throws Flawed if the specification is wrong, or if the changes made by the checked code differ from the specified ones
    */
   async call(
-    revision: number,
-    method: string,
-    args: readonly unknown[],
+    { version, method, args }: Call,
     moment: RequestMoment,
     observed: Observed = () => undefined
   ): Promise<Answer | undefined> {
+    const revision = this.revisionOf(version)
     const object = this.#members.get(revision)
     const kind = classOf(this.#lineage, revision).contract.methods[method]?.kind
     if (object === undefined) {

@@ -21,17 +21,16 @@ export interface Specified {
   readonly hasNetwork: boolean
 }
 
-export type Request = { readonly id: number; readonly what: 'examine' | 'explain'; readonly unit: Unit }
+export type Request = { readonly what: 'examine' | 'explain'; readonly unit: Unit }
 
+/** The process answers its {@link WorkerData} first, and then one request at a time. */
 export type Reply =
-  | { readonly ready: Specified }
+  | { readonly answer: Specified | Examined | CheckFailure | undefined }
   /** The worker could not start. The value is an error message for the author. */
   | { readonly unusable: string }
   /** The worker is exiting, because the checked code threw this error outside of any call. */
   | { readonly uncaught: string }
-  | { readonly id: number; readonly examined: Examined }
-  | { readonly id: number; readonly failure?: CheckFailure }
-  | { readonly id: number; readonly error: string }
+  | { readonly error: string }
 
 export interface FromWorker {
   readonly reply: Reply

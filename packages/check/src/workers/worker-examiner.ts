@@ -5,7 +5,7 @@ import { InstarError } from '@instar/core'
 import { forkConfined, dependenciesAbove } from '@instar/simulator-runtime/confinement'
 import { type Examined, type Examiner, type Unit, pathOf } from '../examiner.js'
 import type { CheckFailure } from '../report.js'
-import type { FromWorker, Modules, Reply, Request, Specified, WorkerData } from './messages.js'
+import type { FromWorker, Modules, Request, Specified, WorkerData } from './messages.js'
 
 const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 /** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
@@ -34,9 +34,8 @@ function readableFor({ versions, specifications }: Modules): readonly string[] {
 export class WorkerExaminer implements Examiner {
   specified!: Specified
   readonly #worker: ReturnType<typeof forkConfined>
-  readonly #waiting = new Map<number, (reply: Reply | Error) => void>()
-  readonly #ready = Promise.withResolvers<Specified>()
-  #lastId = 0
+  /** The answer to the last message. Callers wait for it before they ask again. */
+  #answer = Promise.withResolvers<unknown>()
   #isClosed = false
   #attempts: readonly string[] = []
 
@@ -48,7 +47,7 @@ export class WorkerExaminer implements Examiner {
       write: data.folder,
       onMessage: message => this.#onMessage(message as FromWorker)
     })
-    void this.#worker.ended.then(how => this.#failAll(`The code under check cannot be run: ${how}.`))
+    void this.#worker.ended.then(how => this.#fail(`The code under check cannot be run: ${how}.`))
     this.#worker.process.send(data)
   }
 
@@ -63,7 +62,7 @@ export class WorkerExaminer implements Examiner {
     await mkdir(data.folder, { recursive: true })
     const examiner = new WorkerExaminer(data)
     try {
-      examiner.specified = await examiner.#ready.promise
+      examiner.specified = (await examiner.#answer.promise) as Specified
       return examiner
     } catch (error) {
       await examiner.close()
@@ -72,11 +71,11 @@ export class WorkerExaminer implements Examiner {
   }
 
   async examine(unit: Unit): Promise<Examined> {
-    return ((await this.#ask('examine', unit)) as { readonly examined: Examined }).examined
+    return (await this.#ask('examine', unit)) as Examined
   }
 
   async explain(unit: Unit): Promise<CheckFailure | undefined> {
-    return ((await this.#ask('explain', unit)) as { readonly failure?: CheckFailure }).failure
+    return (await this.#ask('explain', unit)) as CheckFailure | undefined
   }
 
   attempts(): readonly string[] {
@@ -90,40 +89,28 @@ export class WorkerExaminer implements Examiner {
     await this.#worker.ended
   }
 
-  async #ask(what: 'examine' | 'explain', unit: Unit): Promise<Reply> {
+  async #ask(what: 'examine' | 'explain', unit: Unit): Promise<unknown> {
     if (this.#isClosed) throw new Error('The check was stopped.')
-    const id = ++this.#lastId
-    const { promise, resolve } = Promise.withResolvers<Reply | Error>()
-    this.#waiting.set(id, resolve)
+    this.#answer = Promise.withResolvers()
     const timer = setTimeout(() => {
-      this.#failAll(
+      this.#fail(
         `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in the specification.`
       )
       this.#worker.process.kill('SIGKILL')
     }, unitMsMax)
-    this.#worker.process.send({ id, what, unit } satisfies Request)
-    const reply = await promise
-    clearTimeout(timer)
-    if (reply instanceof Error) throw reply
-    if ('error' in reply) throw new Error(reply.error)
-    return reply
+    this.#worker.process.send({ what, unit } satisfies Request)
+    return this.#answer.promise.finally(() => clearTimeout(timer))
   }
 
   #onMessage({ reply, attempts }: FromWorker): void {
     this.#attempts = attempts
-    if ('ready' in reply) this.#ready.resolve(reply.ready)
-    else if ('unusable' in reply) this.#ready.reject(new TypeError(reply.unusable))
-    else if ('uncaught' in reply) this.#failAll(`The code under check threw outside of a call: ${reply.uncaught}.`)
-    else {
-      this.#waiting.get(reply.id)?.(reply)
-      this.#waiting.delete(reply.id)
-    }
+    if ('error' in reply) this.#answer.reject(new Error(reply.error))
+    else if ('unusable' in reply) this.#answer.reject(new TypeError(reply.unusable))
+    else if ('uncaught' in reply) this.#fail(`The code under check threw outside of a call: ${reply.uncaught}.`)
+    else this.#answer.resolve(reply.answer)
   }
 
-  #failAll(message: string): void {
-    const error = new InstarError('HostFailed', message)
-    this.#ready.reject(error)
-    for (const settle of this.#waiting.values()) settle(error)
-    this.#waiting.clear()
+  #fail(message: string): void {
+    this.#answer.reject(new InstarError('HostFailed', message))
   }
 }

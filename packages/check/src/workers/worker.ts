@@ -29,13 +29,11 @@ async function load({ versions, specifications }: Modules, instance: string): Pr
   )
 }
 
-async function answer(examiner: Examiner, { id, what, unit }: Request): Promise<Reply> {
+async function answer(examiner: Examiner, { what, unit }: Request): Promise<Reply> {
   try {
-    if (what === 'examine') return { id, examined: await examiner.examine(unit) }
-    const failure = await examiner.explain(unit)
-    return failure === undefined ? { id } : { id, failure }
+    return { answer: await examiner[what](unit) }
   } catch (error) {
-    return { id, error: error instanceof Error ? (error.stack ?? error.message) : messageOf(error) }
+    return { error: error instanceof Error ? (error.stack ?? error.message) : messageOf(error) }
   }
 }
 
@@ -56,7 +54,7 @@ try {
   const reload = (): Promise<Lineage> => load(modules, `start-${++starts}`)
   const examiner = new LocalExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
   process.on('message', (request: Request) => void answer(examiner, request).then(reply => send(reply)))
-  send({ ready: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
+  send({ answer: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
 } catch (error) {
   send({ unusable: describeFailure(error, attempts) })
 }

@@ -7,6 +7,7 @@ import { syncPath } from '../durable-file.js'
 import { parseBatch, type LoggedBatch, readLogRecords } from './log.js'
 import { type Damaged, type Manifest, readManifest } from './manifest.js'
 import { lastSequenceOf, type TableVerifier } from './table.js'
+import { isLocked } from '../disk-errors.js'
 
 export interface OpenVerifiedInit<K, V> {
   readonly directory: string
@@ -90,9 +91,7 @@ async function undoUnfinishedCreation(directory: string): Promise<void> {
 }
 
 function isInUse(error: unknown): boolean {
-  if (error instanceof InstarError) return error.code === 'DataDirectoryInUse'
-  const { code, cause } = error as { readonly code?: unknown; readonly cause?: { readonly code?: unknown } }
-  return code === 'LEVEL_LOCKED' || cause?.code === 'LEVEL_LOCKED'
+  return error instanceof InstarError ? error.code === 'DataDirectoryInUse' : isLocked(error)
 }
 
 export type Database = Level<Buffer, Buffer>

@@ -104,13 +104,8 @@ export class Listener {
 
   /** Returns the URL of the listener. @param setting how the operator moves it @throws InstarError PortInUse, BadConfig */
   async start(setting?: string): Promise<string> {
-    const url = await listenAt(
-      this.#server,
-      parseListenAddress(this.#init.settings.address, 'http'),
-      'http',
-      this.#init.endpoint,
-      setting
-    )
+    const at = parseListenAddress(this.#init.settings.address, 'http')
+    const url = await listenAt(this.#server, at, 'http', this.#init.endpoint, setting)
     this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
     this.#checking = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
     return url

@@ -1,8 +1,6 @@
-import { setNewest, type CallErrorCode } from '@instar/core'
-import type { CallHeader } from '@instar/rpc'
+import { setNewest } from '@instar/core'
+import type { CallHeader, CallOutcome } from '@instar/rpc'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
-
-type CallOutcome = 'ok' | CallErrorCode
 
 export interface CallRecordInit {
   /** Returns the newest version that this peer knows. */

@@ -1,5 +1,4 @@
-import { defined, CallError, InstarError, messageOf, type Routes, type VersionLog } from '@instar/core'
-import type { CallPort } from '@instar/driver'
+import { defined, CallError, InstarError, messageOf } from '@instar/core'
 import type { Overlay, Refusals } from '@instar/network'
 import {
   CallerQuotas,
@@ -20,14 +19,14 @@ import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { Access } from '../access/access.js'
 import { CallRecord, type CallRecordInit } from './call-record.js'
-import { Outgoing, type CallOut } from './outgoing.js'
+import { Outgoing, type CallOut, type OutgoingInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
 /** Returns the part of this peer's hello that another peer or a client may get, if any. `theirs` is its hello, if that has arrived. */
 export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
 
 export interface RpcInit
-  extends Pick<RouterInit, 'facadeOf' | 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
+  extends Omit<RouterInit, 'record'>, Omit<OutgoingInit, 'self' | 'pool' | 'router'>, Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
@@ -36,14 +35,8 @@ export interface RpcInit
    */
   readonly helloFilter?: () => HelloFilter | undefined
   readonly access: Pick<Access, 'guard'>
-  readonly routes: () => Routes
-  readonly versionLog: () => VersionLog
-  /** Returns the versions that a peer serves, according to its last announcement. */
-  readonly servedBy?: (peer: string) => readonly [number, number] | undefined
-  readonly host: Pick<CallPort, 'call'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: Hello) => void
-  readonly onOtherHistory?: (peer: string) => void
   readonly limits?: Partial<ChannelLimits>
   readonly callerLimits?: Partial<CallerLimits>
   readonly refusals?: Refusals
@@ -89,14 +82,7 @@ export class Rpc {
       open: async (peer, signal) =>
         this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
     })
-    this.#outgoing = new Outgoing({
-      self: overlay.peerId,
-      pool: this.#pool,
-      router: this.router,
-      routes: init.routes,
-      versionLog: init.versionLog,
-      ...defined({ onOtherHistory: init.onOtherHistory, servedBy: init.servedBy })
-    })
+    this.#outgoing = new Outgoing({ ...init, self: overlay.peerId, pool: this.#pool, router: this.router })
     this.counters = this.#outgoing.counters
   }
 

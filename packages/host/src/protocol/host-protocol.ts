@@ -135,7 +135,7 @@ export interface HostMeasures {
 }
 
 /** The memory of a host process, in bytes. */
-export interface HostMemory {
+interface HostMemory {
   /** The memory of the whole process; see `ownMemory`. */
   readonly used: number
   readonly heapUsed: number

@@ -3,8 +3,7 @@ import { join } from 'node:path'
 import { defined } from '@instar/core'
 import { sizeOfFolder } from '@instar/disk'
 import { NotTried, rehearseOnCopy, type StateRehearsal, type StateRehearsalResult } from '@instar/driver'
-import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
-import type { CopyOptions } from '../supervisor/host-process.js'
+import type { CopiedState, RehearsalRun, CopyOptions } from '@instar/simulator-runtime/host'
 import { startRehearsalHost, type RehearsalInit } from './rehearsal.js'
 
 export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {

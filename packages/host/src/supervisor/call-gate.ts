@@ -1,20 +1,9 @@
 import { CallError, defined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch, HostCallHeader } from '@instar/driver'
-import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
+import { CallQueue, type HoldLimits, type PendingCall, type Expiry } from './call-queue.js'
 
 export type HostChannel = Pick<Channel, 'request'>
-
-interface CallCounters {
-  readonly running: number
-  readonly total: number
-  readonly cut: number
-  readonly resent: number
-  readonly held: number
-  readonly heldBytes: number
-  readonly heldTotal: number
-  readonly refused: number
-}
 
 export interface CallGateInit {
   readonly limits: HoldLimits
@@ -28,14 +17,9 @@ export interface CallGateInit {
 
 const sendsMax = 2
 
-interface Waiting extends PendingCall {
-  readonly resolve: (result: Uint8Array) => void
-  readonly reject: (error: CallError) => void
-}
-
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
-  readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
+  readonly interrupted: Array<{ readonly call: PendingCall; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
@@ -102,7 +86,7 @@ export class CallGate {
     if (this.#state === 'closed') return
     this.#state = 'open'
     this.#host = host
-    for (let call = this.#queue.take(); call !== undefined; call = this.#queue.take()) this.#send(call as Waiting, host)
+    for (let call = this.#queue.take(); call !== undefined; call = this.#queue.take()) this.#send(call, host)
   }
 
   /** Refuses new calls, because no host is running or starting. Calls in the queue stay there until they expire. */
@@ -138,10 +122,10 @@ export class CallGate {
   close(): void {
     this.down()
     this.#state = 'closed'
-    for (const call of this.#queue.clear()) (call as Waiting).reject(this.#upgrading(call, 'the peer is stopping'))
+    for (const call of this.#queue.clear()) call.reject(this.#upgrading(call, 'the peer is stopping'))
   }
 
-  counters(): CallCounters {
+  counters() {
     const { calls: held, bytes: heldBytes } = this.#queue
     return { ...this.#count, running: this.#running, held, heldBytes }
   }
@@ -159,15 +143,14 @@ export class CallGate {
     return new CallError('Upgrading', { message, executed: call.executed, retryAfterMs: this.#init.retryAfterMs })
   }
 
-  #expired(call: PendingCall, why: 'age' | 'deadline' | 'cancelled'): void {
+  #expired(call: PendingCall, why: Expiry): void {
     const { executed, header } = call
-    const waiting = call as Waiting
     if (why === 'age')
-      waiting.reject(
+      call.reject(
         this.#upgrading(call, `${header.className}.${header.method} was held for ${this.#init.limits.ageMaxMs} ms`)
       )
     else
-      waiting.reject(
+      call.reject(
         new CallError('DeadlineExceeded', {
           message: `${header.className}.${header.method} was held while its ${why === 'deadline' ? 'deadline passed' : 'caller disconnected'}`,
           executed
@@ -175,7 +158,7 @@ export class CallGate {
       )
   }
 
-  #holdOrRefuse(call: Waiting): void {
+  #holdOrRefuse(call: PendingCall): void {
     if (call.signal.aborted) {
       this.#expired(call, 'cancelled')
     } else if (this.#queue.hold(call)) {
@@ -186,7 +169,7 @@ export class CallGate {
     }
   }
 
-  #accept(call: Waiting): void {
+  #accept(call: PendingCall): void {
     if (this.#state === 'open' && this.#host !== undefined) {
       this.#send(call, this.#host)
     } else if (this.#state === 'holding') {
@@ -197,7 +180,7 @@ export class CallGate {
     }
   }
 
-  #send(call: Waiting, to: HostChannel): void {
+  #send(call: PendingCall, to: HostChannel): void {
     const { now, health } = this.#init
     const delayMs = now() - call.arrivedAt
     const remainingMs = call.header.remainingMs - delayMs
@@ -235,7 +218,7 @@ export class CallGate {
     )
   }
 
-  #failed(call: Waiting, from: HostChannel, error: CallError, elapsedMs: number): void {
+  #failed(call: PendingCall, from: HostChannel, error: CallError, elapsedMs: number): void {
     if (error.code === 'Unreachable') {
       // The host's socket closed, so its exit event will follow. Stop sending calls to this host now.
       if (this.#state === 'open' && this.#host === from) this.down()
@@ -256,7 +239,7 @@ export class CallGate {
     call.reject(this.#combineSends(call, error))
   }
 
-  #settle(call: Waiting, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
+  #settle(call: PendingCall, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
     if (!ending.didCrashHost(call.header)) {
       this.#resendOrFail(call, from, error)
       return
@@ -267,7 +250,7 @@ export class CallGate {
   }
 
   /** Resends or fails a call that got no answer, because its host process either handed it back unexecuted or exited. */
-  #resendOrFail(call: Waiting, from: HostChannel, error: CallError): void {
+  #resendOrFail(call: PendingCall, from: HostChannel, error: CallError): void {
     const hostEnded = error.code === 'Unreachable'
     if (error.detail.executed === 'unknown') {
       call.executed = 'unknown'
@@ -289,7 +272,7 @@ export class CallGate {
   }
 
   /** If an earlier host may have run the call, the final error must not say that the call was not executed. */
-  #combineSends(call: Waiting, error: CallError): CallError {
+  #combineSends(call: PendingCall, error: CallError): CallError {
     if (call.executed === 'no' || error.detail.executed === 'unknown' || error.detail.isStored === true) return error
     return new CallError(error.code, { ...error.detail, executed: 'unknown' })
   }

@@ -1,3 +1,4 @@
+import type { CallError } from '@instar/core'
 import type { Cancellation } from '@instar/rpc'
 import type { HostCallHeader } from '@instar/driver'
 
@@ -5,19 +6,15 @@ import type { HostCallHeader } from '@instar/driver'
  * Limits for calls that wait while the peer replaces its host process. A call that exceeds a limit fails with `Upgrading` and a retry
  * delay.
  */
-export interface HoldLimits {
-  /** The maximum number of waiting calls. */
-  readonly callsMax: number
-  /** The maximum total size of the bodies of all waiting calls, in bytes. */
-  readonly bytesMax: number
-  /** How long a call may wait. */
-  readonly ageMaxMs: number
-}
+export type HoldLimits = Readonly<Record<keyof typeof defaultHoldLimits, number>>
 
 /** The default limits are high enough for any normal host switch, and low enough to protect the peer from overload. */
-export const defaultHoldLimits: HoldLimits = Object.freeze({
+export const defaultHoldLimits = Object.freeze({
+  /** The maximum number of waiting calls. */
   callsMax: 10_000,
+  /** The maximum total size of the bodies of all waiting calls, in bytes. */
   bytesMax: 64 * 1024 * 1024,
+  /** How long a call may wait. */
   ageMaxMs: 30_000
 })
 
@@ -32,13 +29,17 @@ export interface PendingCall {
   sends: number
   /** Whether the call has run. It is `unknown` if a host exited without answering the call. */
   executed: 'no' | 'unknown'
+  readonly resolve: (result: Uint8Array) => void
+  readonly reject: (error: CallError) => void
 }
+
+export type Expiry = 'age' | 'deadline' | 'cancelled'
 
 /** The calls that wait for a host, oldest first. */
 export class CallQueue {
   readonly #limits: HoldLimits
   readonly #now: () => number
-  readonly #onExpired: (call: PendingCall, why: 'age' | 'deadline' | 'cancelled') => void
+  readonly #onExpired: (call: PendingCall, why: Expiry) => void
   readonly #held: PendingCall[] = []
   readonly #release = new Map<PendingCall, () => void>()
   #bytes = 0
@@ -47,11 +48,7 @@ export class CallQueue {
    * @param onExpired - runs when a call leaves the queue without being sent: it waited too long, its deadline passed, or its caller cancelled
    * it
    */
-  constructor(
-    limits: HoldLimits,
-    now: () => number,
-    onExpired: (call: PendingCall, why: 'age' | 'deadline' | 'cancelled') => void
-  ) {
+  constructor(limits: HoldLimits, now: () => number, onExpired: (call: PendingCall, why: Expiry) => void) {
     this.#limits = limits
     this.#now = now
     this.#onExpired = onExpired
@@ -104,7 +101,7 @@ export class CallQueue {
 
   #watch(call: PendingCall): void {
     const untilDeadlineMs = call.arrivedAt + call.header.remainingMs - this.#now()
-    const expire = (why: 'age' | 'deadline' | 'cancelled') => (): void => {
+    const expire = (why: Expiry) => (): void => {
       this.#drop(call)
       this.#onExpired(call, why)
     }

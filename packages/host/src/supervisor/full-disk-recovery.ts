@@ -24,14 +24,12 @@ const retries = { retryMinMs: 2000, retryMaxMs: 60_000 }
  */
 export class FullDiskRecovery {
   readonly #init: FullDiskRecoveryInit
-  readonly #hasRoom: (directory: string) => Promise<boolean>
   #attempt = 1
   #triedAt = -Infinity
   #looking: NodeJS.Timeout | undefined
 
   constructor(init: FullDiskRecoveryInit) {
     this.#init = init
-    this.#hasRoom = init.hasRoom ?? hasRoomDefault
   }
 
   broke(): void {
@@ -51,10 +49,8 @@ export class FullDiskRecovery {
   // Whether it is worth starting a new host process. After `DiskFull`, the disk must have free space. After `ProcessNotStarted` (too many
   // open files), always try: there is no other way to find out.
   async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
-    return (
-      code === 'ProcessNotStarted' ||
-      (code === 'DiskFull' && (await this.#hasRoom(this.#init.directory).catch(() => false)))
-    )
+    const { hasRoom = hasRoomDefault, directory } = this.#init
+    return code === 'ProcessNotStarted' || (code === 'DiskFull' && (await hasRoom(directory).catch(() => false)))
   }
 
   async #look(): Promise<void> {

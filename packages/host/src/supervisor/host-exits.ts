@@ -23,12 +23,8 @@ export class HostExits {
   readonly #endings = new WeakMap<HostProcess, HostEnding>()
   #servingCode = ''
 
-  constructor(
-    gate: CallGate,
-    faults: FaultReporter,
-    { now, isCommitted = () => true }: Pick<MethodBansInit, 'now'> & Partial<MethodBansInit>
-  ) {
-    this.bans = new MethodBans({ now, isCommitted })
+  constructor(gate: CallGate, faults: FaultReporter, bans: MethodBans) {
+    this.bans = bans
     this.#gate = gate
     this.#faults = faults
   }

@@ -12,14 +12,14 @@ import type { HostCallHeader, Served, SwitchOptions, SwitchResult } from '@insta
 import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
-import type { CopiedState } from '@instar/simulator-runtime/host'
+import type { CopiedState, CopyOptions } from '@instar/simulator-runtime/host'
 import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { FaultReporter } from './fault-record.js'
 import { isUnrelatedToBuild } from './host-ending.js'
-import { HostExits } from './host-exits.js'
-import { HostProcess, type CopyOptions } from './host-process.js'
+import { HostExits, MethodBans } from './host-exits.js'
+import { HostProcess } from './host-process.js'
 import type { HostStats } from './host-stats.js'
 import { quiet, runSwitch, type Serving } from './run-switch.js'
 import { hostOptions, type HostManagerInit } from './host-options.js'
@@ -45,7 +45,7 @@ export class HostManager {
   /** Creates the manager of a peer's host process. The first call of `switchTo` starts the process. */
   constructor(init: HostManagerInit) {
     this.#init = init
-    const { now } = init
+    const { now, isCommitted = () => true } = init
     this.#gate = new CallGate({
       limits: Object.freeze({ ...defaultHoldLimits, ...init.queue }),
       now,
@@ -54,7 +54,7 @@ export class HostManager {
       onFailed: (header, error, elapsedMs) => this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host)
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))
-    this.#exits = new HostExits(this.#gate, this.#faults, init)
+    this.#exits = new HostExits(this.#gate, this.#faults, new MethodBans({ now, isCommitted }))
     this.#dieAfterCommand = init.dieAfterCommand
   }
 

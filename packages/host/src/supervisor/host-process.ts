@@ -1,42 +1,23 @@
-import {
-  defined,
-  codeOfPlan,
-  InstarError,
-  messageOf,
-  type HostPlan,
-  type OldState,
-  type StateMeta,
-  type SwitchStage
-} from '@instar/core'
+import { defined, codeOfPlan, InstarError, messageOf, type HostPlan, type OldState, type StateMeta } from '@instar/core'
 import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
   BuildProgress,
   CopiedState,
-  CopyProgress,
   FacadeDescription,
   QueuedCallQuery,
   QueuedCallSelection,
   RehearsalRun,
   TakenOver,
-  TimerControl
+  TimerControl,
+  CopyOptions
 } from '@instar/simulator-runtime/host'
 import { createRedaction, type Redact } from '@instar/sandbox'
 import { closeMs, HostChild, type HostProcessInit } from './host-child.js'
 import { moduleKey, type HostMeasures } from '../protocol/host-protocol.js'
 import { PeerEnd, toError } from '../protocol/host-requests.js'
 import { describeHostExit, type HostProcessExit } from '../protocol/watch-report.js'
-import type { StageDetail } from '@instar/driver'
-
-export interface CopyOptions {
-  readonly signal: AbortSignal
-  readonly onProgress: (progress: CopyProgress) => void
-}
-
-export interface OpenOptions {
-  readonly signal?: AbortSignal | undefined
-  readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
-}
+import type { SwitchOptions } from '@instar/driver'
 
 /**
  * The time limit for opening a state without a transform. LevelDB may have to recover its log, or wait for the old process to release the
@@ -173,7 +154,7 @@ export class HostProcess {
    * Opens the state. Resolves when the host can answer calls. @throws InstarError TransformFailed, TransformTimeout, StateDamaged,
    * HostFailed, DiskFull, Stopped
    */
-  open({ signal, onStage }: OpenOptions): Promise<StateMeta> {
+  open({ signal, onStage }: SwitchOptions): Promise<StateMeta> {
     const { steps, reverse, rollback, limits } = this.#plan
     // A copy of the state takes longer for a larger state, just like a transform.
     const copies = steps.length > 0 && rollback?.by === 'copy' ? 1 : 0
@@ -277,7 +258,7 @@ export class HostProcess {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  rehearse({ signal, onStage }: OpenOptions): Promise<RehearsalRun> {
+  rehearse({ signal, onStage }: SwitchOptions): Promise<RehearsalRun> {
     const { steps, limits } = this.#plan
     // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
     // entries.

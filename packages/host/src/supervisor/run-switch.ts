@@ -3,7 +3,7 @@ import { SwitchClock, toDriverError, type SwitchOptions, type SwitchResult } fro
 import { restFactor } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
-import type { HostProcess, OpenOptions } from './host-process.js'
+import type { HostProcess } from './host-process.js'
 import { describeHostExit } from '../protocol/watch-report.js'
 
 /**
@@ -196,7 +196,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     }
   }
 
-  async function open(host: HostProcess, options: OpenOptions = {}): Promise<Serving> {
+  async function open(host: HostProcess, options: SwitchOptions = {}): Promise<Serving> {
     try {
       assertData(init)
       const meta = await host.open(options)

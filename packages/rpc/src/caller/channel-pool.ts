@@ -71,12 +71,18 @@ export class ChannelPool {
 
   /** Opens a channel on behalf of all waiting callers. No single caller's abort signal may cancel the attempt. */
   async #open(peer: string): Promise<Greeted> {
+    const { open, openTimeoutMs = 10_000 } = this.#init
+    const controller = new AbortController()
+    const onStop = (): void => controller.abort(new Error('this process is stopping'))
+    const timer = setTimeout(() => controller.abort(new Error(`no answer within ${openTimeoutMs} ms`)), openTimeoutMs)
+    this.#stopping.signal.addEventListener('abort', onStop)
     try {
-      const greeted = await inTime(
-        signal => this.#init.open(peer, signal),
-        this.#init.openTimeoutMs ?? 10_000,
-        this.#stopping.signal
-      )
+      const opened = open(peer, controller.signal).then(greeted => {
+        if (controller.signal.aborted) greeted.channel.abort('it was opened too late')
+        return greeted
+      })
+      // Give up even if `open` ignores its signal. Otherwise a hung attempt would block all calls to the peer forever.
+      const greeted = await unlessAborted(opened, controller.signal)
       this.add(peer, greeted)
       return greeted
     } catch (thrown) {
@@ -85,6 +91,9 @@ export class ChannelPool {
       })
       error.cause = thrown
       throw error
+    } finally {
+      clearTimeout(timer)
+      this.#stopping.signal.removeEventListener('abort', onStop)
     }
   }
 
@@ -94,30 +103,5 @@ export class ChannelPool {
     const attempt = this.#open(peer).finally(() => this.#opening.delete(peer))
     this.#opening.set(peer, attempt)
     return attempt
-  }
-}
-
-/**
- * Rejects after `timeoutMs`, even if `work` ignores its signal. Otherwise a hung connection attempt would block all calls to the peer
- * forever. A channel that opens after the timeout is closed.
- */
-async function inTime(
-  work: (signal: AbortSignal) => Promise<Greeted>,
-  timeoutMs: number,
-  stop: AbortSignal
-): Promise<Greeted> {
-  const controller = new AbortController()
-  const onStop = (): void => controller.abort(new Error('this process is stopping'))
-  const timer = setTimeout(() => controller.abort(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs)
-  stop.addEventListener('abort', onStop)
-  try {
-    const opened = work(controller.signal).then(greeted => {
-      if (controller.signal.aborted) greeted.channel.abort('it was opened too late')
-      return greeted
-    })
-    return await unlessAborted(opened, controller.signal)
-  } finally {
-    clearTimeout(timer)
-    stop.removeEventListener('abort', onStop)
   }
 }

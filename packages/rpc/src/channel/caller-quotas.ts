@@ -1,27 +1,22 @@
+const mebibyte = 1024 * 1024
+
 /** Limits for all channels of a process together. Higher limits allow more calls and slower readers, and cost memory. */
-export interface CallerLimits {
+export type CallerLimits = Readonly<Record<keyof typeof defaultCallerLimits, number>>
+
+const defaultCallerLimits = Object.freeze({
   /** Maximum concurrent calls per caller, across all of the caller's channels. Further calls fail with `Busy`. */
-  readonly servingMax: number
+  servingMax: 1024,
   /**
    * Limit on concurrent calls across all callers. Once it is reached, only callers below their fair share may start calls. The fair share
    * is this limit divided by the number of callers.
    */
-  readonly servingAllMax: number
+  servingAllMax: 8192,
   /**
    * Maximum bytes held for one caller: arguments of running calls, unsent answers and incomplete frames. If a caller exceeds the limit by
    * not reading its answers, its channels are closed.
    */
-  readonly bytesMax: number
-  /** Maximum bytes held for all callers together. Above this limit, the caller that uses the most bytes loses its channels. */
-  readonly bytesAllMax: number
-}
-
-const mebibyte = 1024 * 1024
-
-const defaultCallerLimits: CallerLimits = Object.freeze({
-  servingMax: 1024,
-  servingAllMax: 8192,
   bytesMax: 128 * mebibyte,
+  /** Maximum bytes held for all callers together. Above this limit, the caller that uses the most bytes loses its channels. */
   bytesAllMax: 256 * mebibyte
 })
 

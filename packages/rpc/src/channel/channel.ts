@@ -40,17 +40,6 @@ export interface ChannelEnd {
   readonly goodbye?: Goodbye
 }
 
-export interface ChannelCounters {
-  readonly framesSent: number
-  readonly framesReceived: number
-  readonly bytesSent: number
-  /** The number of writes to the transport. If calls are frequent, one write contains several frames. */
-  readonly sends: number
-  readonly pending: number
-  readonly serving: number
-  readonly bytesQueued: number
-}
-
 /** One framed stream that carries calls in both directions at the same time. */
 export class Channel {
   readonly #init: ChannelInit
@@ -136,11 +125,12 @@ export class Channel {
     this.#push(frameKind.hello, payload)
   }
 
-  counters(): ChannelCounters {
+  counters() {
     return {
       framesSent: this.#sendQueue.frames,
       framesReceived: this.#framesReceived,
       bytesSent: this.#sendQueue.bytesSent,
+      /** The number of writes to the transport. If calls are frequent, one write contains several frames. */
       sends: this.#sendQueue.sends,
       pending: this.#outgoing.size,
       serving: this.#incoming.size,

@@ -37,7 +37,11 @@ export class Preparation {
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
   readonly #build: Promise<BackgroundBuild>
-  readonly #caughtUp: Promise<void>
+  /**
+   * Resolves when the state is almost complete. Rejects with a one-sentence error if the build fails, or with the abort reason if it is
+   * abandoned.
+   */
+  readonly ready: Promise<void>
   /**
    * The background task that keeps the new state up to date. Resolves after {@link finish} or {@link abandon}. Rejects if the state is
    * unusable.
@@ -53,18 +57,10 @@ export class Preparation {
     this.#made = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
     this.#spaces = simulations.meta.spaces
     this.#build = this.#begin()
-    this.#caughtUp = this.#build.then(build => build.catchUp())
+    this.ready = this.#build.then(build => build.catchUp())
     this.#kept = this.#keepUp()
     // `finish` awaits this promise only later. The handler here prevents an unhandled rejection in the meantime.
     this.#kept.catch(() => undefined)
-  }
-
-  /**
-   * Resolves when the state is almost complete. Rejects with a one-sentence error if the build fails, or with the abort reason if it is
-   * abandoned.
-   */
-  get ready(): Promise<void> {
-    return this.#caughtUp
   }
 
   /** Returns whether this state is being built for the given upgrade, and has not been abandoned. */
@@ -125,7 +121,7 @@ export class Preparation {
 
   /** Keeps reconverting changed entries. On shutdown, the current round finishes first, so that its changes are not lost. */
   async #keepUp(): Promise<void> {
-    await this.#caughtUp
+    await this.ready
     this.#isReady = true
     const build = await this.#build
     while (!this.#isFinishing) {

@@ -4,7 +4,7 @@ import type { StepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseEntries } from '../definition/reverse.js'
 import type { EncodingOptions } from '../definition/state-view.js'
-import type { Mapping, MappingReads, MappingWrites, MappedEntry } from '../definition/twin.js'
+import type { Mapping, MappedEntry } from '../definition/twin.js'
 import type { Access } from '../state/access.js'
 import { initialState } from '../state/initial-state.js'
 import type { ByteKey, Layer } from '../state/layer.js'
@@ -51,38 +51,9 @@ export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Laye
     initial,
     apply: (source, value, { old, made }) =>
       map(new EntryOfState(withinSpace(source), value), {
-        oldState: readsOf(old, prefixes.old),
-        newState: writesOf(made, prefixes.new)
+        oldState: new View(old, prefixes.old),
+        newState: new View(made, prefixes.new)
       })
-  }
-}
-
-/**
- * Converts the stored entries one by one. The sources are the states of the old object and its simulation object. The targets are the
- * states of the new object and its simulation object.
- */
-function entriesMapping(
-  { entries, futureEntries }: EntriesTransform,
-  prefixes: BuildPrefixes & { readonly future: ByteKey; readonly past: ByteKey },
-  initial: Layer
-): StateMapping {
-  return {
-    ...homes(prefixes),
-    // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
-    usuallyReadBy: source =>
-      moved(source, prefixes.old, prefixes.future) ?? moved(source, prefixes.future, prefixes.old),
-    sources: futureEntries === undefined ? [prefixes.old] : [prefixes.old, prefixes.future],
-    notes: prefixes.notes,
-    initial,
-    apply: (source, value, { old, made }) => {
-      const transform = source.startsWith(prefixes.old) ? entries : futureEntries
-      return transform?.(new EntryOfState(withinSpace(source), value), {
-        oldState: readsOf(old, prefixes.old),
-        futureState: readsOf(old, prefixes.future),
-        newState: writesOf(made, prefixes.new),
-        pastState: writesOf(made, prefixes.past)
-      })
-    }
   }
 }
 
@@ -103,9 +74,9 @@ export function reverseMapping(
     apply: (key, value, access) => {
       const transform = key.startsWith(source) ? entries : pastEntries
       return transform?.(new EntryOfState(withinSpace(key), value), {
-        newState: readsOf(access.old, source),
-        pastState: readsOf(access.old, past),
-        oldState: writesOf(access.made, made)
+        newState: new View(access.old, source),
+        pastState: new View(access.old, past),
+        oldState: new View(access.made, made)
       })
     }
   }
@@ -120,15 +91,10 @@ function moved(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
   return key.startsWith(from) ? to + key.slice(from.length) : undefined
 }
 
-function readsOf(access: Access, prefix: ByteKey): MappingReads {
-  return new View(access, prefix) as MappingReads
-}
-
-function writesOf(access: Access, prefix: ByteKey): MappingWrites {
-  return new View(access, prefix) as MappingWrites
-}
-
-/** Describes the inputs and outputs of an entry-by-entry transform. */
+/**
+ * Converts the stored entries one by one. The sources are the states of the old object and its simulation object. The targets are the
+ * states of the new object and its simulation object.
+ */
 export async function stepMapping(
   db: Database,
   code: Pick<StepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
@@ -145,7 +111,25 @@ export async function stepMapping(
   }
   const initial = await initialState(db, code.initialize, prefixes.new)
   initial.absorb(await initialState(db, code.initializePast, prefixes.past))
-  return entriesMapping(code.entries, prefixes, initial)
+  const { entries, futureEntries } = code.entries
+  return {
+    ...homes(prefixes),
+    // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
+    usuallyReadBy: source =>
+      moved(source, prefixes.old, prefixes.future) ?? moved(source, prefixes.future, prefixes.old),
+    sources: futureEntries === undefined ? [prefixes.old] : [prefixes.old, prefixes.future],
+    notes: prefixes.notes,
+    initial,
+    apply: (source, value, { old, made }) => {
+      const transform = source.startsWith(prefixes.old) ? entries : futureEntries
+      return transform?.(new EntryOfState(withinSpace(source), value), {
+        oldState: new View(old, prefixes.old),
+        futureState: new View(old, prefixes.future),
+        newState: new View(made, prefixes.new),
+        pastState: new View(made, prefixes.past)
+      })
+    }
+  }
 }
 
 /** One entry of a state, as the author's conversion function gets it. It is decoded only when it is used. */

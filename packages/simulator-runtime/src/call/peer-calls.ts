@@ -1,6 +1,6 @@
 import { CallError, defined, extendTrail } from '@instar/core'
 import { decodeValue, encodeValue, messageBytesMax } from '../codec/codec.js'
-import type { Contract, Method, MethodKind } from '../contract/contract.js'
+import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
 import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { validate } from '../code/validate.js'
@@ -34,6 +34,11 @@ export function stubOfPeer(
     if (kinds.includes(method.kind)) stub[name] = (...args) => run(name, method, args)
   }
   return stub
+}
+
+/** Returns a stub that passes each call of a method of `contract` to `run`. */
+export function createStub<C extends Contract>(contract: C, run: (name: string, args: readonly unknown[]) => unknown) {
+  return stubOfPeer(contract, ['query', 'command', 'flow'], (name, _, args) => run(name, args)) as StubOf<C>
 }
 
 /**

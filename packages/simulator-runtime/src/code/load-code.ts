@@ -42,14 +42,14 @@ type ReverseCode = Omit<ReverseDefinition, 'loses'>
 
 export interface StepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
-  readonly transform: Transform | undefined
-  readonly entries: EntriesTransform | undefined
+  readonly transform?: Transform | undefined
+  readonly entries?: EntriesTransform | undefined
   /** Builds the new class's state from the old state, entry by entry. Defined only for twin upgrades. */
-  readonly map: Mapping | undefined
+  readonly map?: Mapping | undefined
   /** Creates the initial state of the new class. Twin upgrades and entry-by-entry transforms need it. */
-  readonly initialize: Initialize | undefined
-  readonly initializePast: Initialize | undefined
-  readonly verify: Verify | undefined
+  readonly initialize?: Initialize | undefined
+  readonly initializePast?: Initialize | undefined
+  readonly verify?: Verify | undefined
   /** The transforms that run before this one, in order. Each reads the result of the one before. */
   readonly earlier?: readonly StepCode[]
 }
@@ -179,11 +179,9 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
 
 function stepCode(definition: Definition, step: UpgradeStep): StepCode {
   // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged.
-  if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision)
-    return carriedOver
+  if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision) return {}
   const { transform, entries, map, to, past, verify } = upgradeOf(definition)
   const code: StepCode = {
-    ...carriedOver,
     initialize: to.initialize,
     initializePast: past?.initialize,
     verify
@@ -209,15 +207,6 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
 /** The descriptor of a step with included migrations does not say of which kind each transform is. */
 function migrationCode(definition: Definition, step: UpgradeStep): StepCode {
   return stepCode(definition, { ...step, transform: upgradeOf(definition).entries === undefined ? 'whole' : 'entries' })
-}
-
-const carriedOver = {
-  transform: undefined,
-  entries: undefined,
-  map: undefined,
-  initialize: undefined,
-  initializePast: undefined,
-  verify: undefined
 }
 
 /** Adds the version of the failed step to an error, so that an upgrade through several versions can report that version. */

@@ -50,7 +50,5 @@ function dependenciesOf(folder: string): readonly string[] {
 
 /** Returns the folder and all its ancestors, nearest first. */
 function foldersAbove(folder: string): readonly string[] {
-  const found = [folder]
-  for (let at = folder; dirname(at) !== at; at = dirname(at)) found.push(dirname(at))
-  return found
+  return dirname(folder) === folder ? [folder] : [folder, ...foldersAbove(dirname(folder))]
 }

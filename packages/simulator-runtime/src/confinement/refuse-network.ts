@@ -31,15 +31,8 @@ export function refuseNetwork(onAttempt: OnAttempt = () => undefined): void {
   refuseLookup(onAttempt)
 }
 
-interface Handles {
-  readonly tcp: object
-  readonly pipe: object
-  readonly udp: object
-  readonly resolver: object
-}
-
 /** Returns the prototypes of Node's internal network objects, without using the network. */
-function handles(): Handles {
+function handles(): Record<'tcp' | 'pipe' | 'udp' | 'resolver', object> {
   const datagrams = createSocket('udp4')
   const state = Object.getOwnPropertySymbols(datagrams).find(each => each.description === 'state symbol')
   const udp = state && (datagrams as unknown as Record<symbol, { readonly handle?: object }>)[state]?.handle

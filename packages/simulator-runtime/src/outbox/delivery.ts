@@ -1,7 +1,7 @@
 import { CallError, defined, isRetryable, messageOf } from '@instar/core'
 import { callWithValues, committedMethod, openSession, outboxArguments } from '../codec/index.js'
 import { countedOutcome } from '../code/failures.js'
-import type { EndedCall, HostLog, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import type { EndedCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import { Removals } from './removals.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
@@ -10,11 +10,8 @@ import { hasExpired, type Waiting } from './queued-call.js'
 /** How a call leaves the outbox. */
 export type Ending = 'delivered' | 'refused' | 'givenUp' | 'cleared'
 
-export interface DeliveryInit extends Pick<HostRuntimeInit, 'onCallEnded'> {
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
   readonly limits: HostRuntimeLimits
-  readonly now: () => number
-  readonly log: HostLog
   /** When this process opened the outbox, in milliseconds since 1970. */
   readonly startedAt: number
   /** Aborts when the outbox stops. */

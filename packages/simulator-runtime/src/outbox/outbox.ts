@@ -2,9 +2,9 @@ import { backoffMs, CallError, defined } from '@instar/core'
 import type { Deadlines } from '../deadlines.js'
 import { busy } from '../code/failures.js'
 import type { Permit } from '../sessions/sessions.js'
-import type { HostLog, HostRuntimeInit, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
+import type { HostRuntimeInit, HostRuntimeLimits, OutboxStats } from '../host-types.js'
 import { Layer, type ByteKey } from '../state/layer.js'
-import { storedEntries } from '../state/merged-entries.js'
+import { storedEntries, partsOf } from '../state/merged-entries.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
 import { OwnCalls, type OwnCallsInit } from './own-calls.js'
 import {
@@ -20,13 +20,10 @@ import {
 import { outboxStopped } from './removals.js'
 import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
 
-export interface OutboxInit extends OwnCallsInit, Pick<HostRuntimeInit, 'onCallEnded'> {
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+export interface OutboxInit
+  extends OwnCallsInit, Pick<HostRuntimeInit, 'outgoing' | 'now' | 'random' | 'log' | 'onCallEnded'> {
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
-  readonly now: () => number
-  readonly random: () => number
-  readonly log: HostLog
 }
 
 /** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
@@ -73,14 +70,8 @@ export class Outbox implements OutboxControl {
 
   static async read(init: OutboxInit): Promise<Outbox> {
     const outbox = new Outbox(init)
-    const stored = storedEntries(init.store.db, outboxSpace, { reverse: false, limit: -1 })
-    try {
-      for (let part = await stored.next(500); part.length > 0; part = await stored.next(500)) {
-        for (const [key, value] of part) outbox.#found(key, value)
-      }
-    } finally {
-      await stored.close()
-    }
+    for await (const part of partsOf(storedEntries(init.store.db, outboxSpace, { reverse: false, limit: -1 })))
+      for (const [key, value] of part) outbox.#found(key, value)
     outbox.#nextOrder = Math.max(outbox.#nextOrder, (await outbox.#ownCalls.lastOrder()) + 1)
     return outbox
   }

@@ -1,4 +1,4 @@
-import type { StateMeta } from '@instar/core'
+import { type StateMeta, closing } from '@instar/core'
 import { prefixOf, undoSpaceOf } from '../state/spaces.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
@@ -57,12 +57,8 @@ export class OwnCalls {
     if (prefix === undefined) return 0
     const range = prefixRange(prefix + outboxSpace.lower)
     const stored = storedEntries(this.#init.store.db, range, { reverse: true, limit: 1 })
-    try {
-      const [last] = await stored.next(1)
-      return last === undefined ? 0 : orderOf(last[0].slice(prefix.length))
-    } finally {
-      await stored.close()
-    }
+    const [last] = await closing(stored, () => stored.next(1))
+    return last === undefined ? 0 : orderOf(last[0].slice(prefix.length))
   }
 
   #undoKeyOf({ key, send }: Waiting): ByteKey | undefined {

@@ -37,22 +37,13 @@ const bytesAtOnce = 256 * 1024
  * outbox are skipped, because the copy serves no calls.
  */
 export async function copyState(init: CopyInit): Promise<CopiedState> {
-  const { store, signal } = init
-  const progress = { entries: 0, bytes: 0 }
-  const pace = new Pace(init)
-  const step = async <T>(work: () => Promise<T>): Promise<T> => {
-    const result = await pace.onDisk(work)
-    init.onProgress({ ...progress })
-    await pace.rest()
-    signal.throwIfAborted()
-    return result
-  }
+  const { store } = init
   const copy = await openDatabase(init.to)
   const snapshot = store.db.snapshot()
   try {
     const taken = await readMeta(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
-    await copyEntries({ db: store.db, snapshot, copy, step, progress }, taken.meta)
+    const progress = await copyEntries(init, snapshot, copy, taken.meta)
     const meta = withoutOtherStates(taken.meta)
     const record = new Layer()
     putMeta(record, { className: taken.className, meta })
@@ -65,34 +56,28 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
   }
 }
 
-function namesOf(spaces: StateMeta['spaces']): readonly string[] {
-  return [...new Set(listSpaces(spaces))].sort()
-}
-
-interface EntriesCopy {
-  readonly db: Database
-  readonly snapshot: Snapshot
-  readonly copy: Database
-  /** Runs a part of the copy, reports the progress, and pauses if calls are arriving. */
-  readonly step: <T>(work: () => Promise<T>) => Promise<T>
-  readonly progress: { entries: number; bytes: number }
-}
-
 /** Copies entries in the order of their keys, so that the new database does not have to sort them again. */
-async function copyEntries({ db, snapshot, copy, step, progress }: EntriesCopy, { spaces }: StateMeta): Promise<void> {
-  for (const space of namesOf(spaces)) {
-    const prefix = prefixOf(space)
+async function copyEntries(init: CopyInit, snapshot: Snapshot, copy: Database, { spaces }: StateMeta) {
+  const progress = { entries: 0, bytes: 0 }
+  const pace = new Pace(init)
+  for (const prefix of [...new Set(listSpaces(spaces))].sort().map(prefixOf)) {
     const range = { gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }
-    const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as typeof range)
+    const iterator = init.store.db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as typeof range)
+    const copyPart = async (): Promise<number> => {
+      const part = await iterator.nextv(entriesAtOnce)
+      await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
+      progress.entries += part.length
+      for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
+      return part.length
+    }
     await closing(iterator, async () => {
-      const copyPart = async (): Promise<number> => {
-        const part = await iterator.nextv(entriesAtOnce)
-        await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
-        progress.entries += part.length
-        for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
-        return part.length
+      for (let hasMore = true; hasMore;) {
+        hasMore = (await pace.onDisk(copyPart)) > 0
+        init.onProgress({ ...progress })
+        await pace.rest()
+        init.signal.throwIfAborted()
       }
-      while ((await step(copyPart)) > 0);
     })
   }
+  return progress
 }

@@ -43,13 +43,6 @@ export async function verifyStep(
   }
 }
 
-export interface Examined {
-  readonly entries: number
-  readonly bytes: number
-  /** True if the class has a function `readEntry`, so that its entries were checked. */
-  readonly isRead: boolean
-}
-
 /**
  * Checks that a class can read every entry of its state, with the author's function `readEntry`.
  *
@@ -62,7 +55,7 @@ export async function examineSpace(
   code: FacadeCode,
   signal: AbortSignal,
   maker = 'The upgrade'
-): Promise<Examined> {
+): Promise<{ readonly entries: number; readonly bytes: number }> {
   const prefix = prefixOf(space)
   let entries = 0
   let bytes = 0
@@ -74,7 +67,7 @@ export async function examineSpace(
       if (code.readEntry !== undefined) await readOne(code, key, value, maker)
     }
   }
-  return { entries, bytes, isRead: code.readEntry !== undefined }
+  return { entries, bytes }
 }
 
 async function readOne(

@@ -38,11 +38,7 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
   const { place, plan, code, before, signal } = init
   const begun = performance.now()
   try {
-    const meta = await applyPlanToState({
-      ...{ network: init.network, random: init.random, signal, plan, code, db: place.db, directory: place.directory },
-      nowMs: 0,
-      onProgress: () => undefined
-    })
+    const meta = await applyPlanToState({ ...init, ...place, nowMs: 0, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
     const { entries } = await examineSpace(place, meta.spaces.object, code.object, signal, 'The rollback')
     return {

@@ -120,10 +120,11 @@ export class TransformRehearsal {
     for (const facade of code === undefined ? [] : [code.object, ...code.past, ...code.future]) {
       const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
       if (space === undefined) continue
-      const { entries, bytes, isRead } = await examineSpace(place, space, facade, this.#init.signal)
+      const { entries, bytes } = await examineSpace(place, space, facade, this.#init.signal)
       found.entries += entries
       found.bytes += bytes
-      if (entries > 0 && !isRead) found.unread.push(`${facade.className} (${facade.role} ${facade.revision})`)
+      if (entries > 0 && facade.readEntry === undefined)
+        found.unread.push(`${facade.className} (${facade.role} ${facade.revision})`)
     }
     return found
   }
@@ -132,10 +133,10 @@ export class TransformRehearsal {
    * Returns the part of the transform's time that passes before calls are paused (§8). An entry-by-entry transform does most of its work in
    * advance.
    */
-  #beforeThePause({ transformMs, readOf }: Watch, { current }: StateMeta): number {
-    const [step] = this.#init.plan.steps.filter(each => each.from >= current)
-    if (step?.transform !== 'entries' || this.#init.plan.steps.filter(each => each.from >= current).length > 1) return 0
-    const left = Math.min(1, defaultLimits.buildLastRoundMax / Math.max(1, readOf(step.to)))
+  #beforeThePause({ transformMs, read }: Watch, { current }: StateMeta): number {
+    const [step, next] = this.#init.plan.steps.filter(each => each.from >= current)
+    if (step?.transform !== 'entries' || next !== undefined) return 0
+    const left = Math.min(1, defaultLimits.buildLastRoundMax / Math.max(1, read.get(step.to) ?? 0))
     return transformMs * (1 - left)
   }
 }
@@ -144,18 +145,16 @@ class Watch {
   transformMs = 0
   /** The time spent on checks that a rehearsal makes but the real upgrade does not. */
   besideMs = 0
-  readonly #read = new Map<number, number>()
+  readonly read = new Map<number, number>()
   #begun: number | undefined
 
   onProgress(progress: Parameters<HostRuntimeInit['onProgress']>[0]): void {
     if (progress.stage === 'transforming') {
       this.#begun ??= performance.now()
-      this.#read.set(progress.to, progress.done)
+      this.read.set(progress.to, progress.done)
     } else if (progress.stage === 'transformed' && this.#begun !== undefined) {
       this.transformMs += performance.now() - this.#begun
       this.#begun = undefined
     }
   }
-
-  readonly readOf = (version: number): number => this.#read.get(version) ?? 0
 }

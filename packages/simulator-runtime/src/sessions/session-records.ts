@@ -2,7 +2,7 @@ import { CallError, defined, isCallErrorCode, type CallErrorDetail, InFlightMap,
 import type { Database } from '@instar/disk/level'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import { Layer, type ByteKey, toBytes } from '../state/layer.js'
-import { storedEntries } from '../state/merged-entries.js'
+import { storedEntries, partsOf } from '../state/merged-entries.js'
 
 export type Outcome = Uint8Array | CallError
 
@@ -79,14 +79,8 @@ export async function eachRecord(
 }
 
 async function eachEntry(db: Database, onEntry: (key: ByteKey, value: Buffer) => void): Promise<void> {
-  const stored = storedEntries(db, recordSpace, { reverse: false, limit: -1 })
-  try {
-    for (let part = await stored.next(1000); part.length > 0; part = await stored.next(1000)) {
-      for (const [key, value] of part) onEntry(key, value)
-    }
-  } finally {
-    await stored.close()
-  }
+  for await (const part of partsOf(storedEntries(db, recordSpace, { reverse: false, limit: -1 }), 1000))
+    for (const [key, value] of part) onEntry(key, value)
 }
 
 /**

@@ -3,10 +3,10 @@
 // on disk, so a crash only repeats the move.
 
 import { isUtf8 } from 'node:buffer'
-import { open, statfs, type FileHandle } from 'node:fs/promises'
+import { open, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
-import { noLinks, syncPath, writeSynced } from '@instar/disk'
+import { noLinks, syncPath, writeSynced, freeBytes } from '@instar/disk'
 import { Pace } from './pace.js'
 import type { Place } from './database.js'
 import { toBytes } from './layer.js'
@@ -92,8 +92,7 @@ async function writeEntries({ db, directory }: Place, space: string, file: FileH
           .map(entry => `${JSON.stringify(entry)}\n`)
           .join('')
         await pace.rest(performance.now() - begunMs)
-        const { bavail, bsize } = await statfs(directory)
-        if (bavail * bsize < lines.length + spareBytes)
+        if ((await freeBytes(directory)) < lines.length + spareBytes)
           throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
         await file.appendFile(lines)
       }

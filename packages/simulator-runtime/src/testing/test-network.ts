@@ -15,6 +15,7 @@ import type { OutgoingCall } from '../host-types.js'
 import { TestNode, type TestNodeInit } from './test-node.js'
 import type { TestObject } from './test-object.js'
 import { VirtualClock } from './virtual-clock.js'
+import { createStub } from '../call/peer-calls.js'
 
 /** The input of {@link createTestNetwork}. */
 export interface TestNetworkInit {
@@ -103,11 +104,7 @@ export class TestNetwork {
 
   /** Returns the methods of one version at one node. Each call runs the network until its answer. */
   at<C extends Contract>(name: string, version: number, contract: C): StubOf<C> {
-    const stub = (method: string) => [
-      method,
-      (...args: unknown[]) => this.until(this.begin(name, version, method, args))
-    ]
-    return Object.fromEntries(Object.keys(contract.methods).map(stub)) as StubOf<C>
+    return createStub(contract, (method, args) => this.until(this.begin(name, version, method, args)))
   }
 
   /** Begins a client's call, and lets no time pass. The call has 30 seconds, and is not retried. @throws CallError */

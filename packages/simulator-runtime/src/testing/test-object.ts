@@ -21,6 +21,7 @@ import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
 import { afterUpgrade, TestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
+import { createStub } from '../call/peer-calls.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
@@ -120,13 +121,7 @@ export class TestObject {
     this.#init = { ...init, directory: existsSync(init.directory) ? realpathSync(init.directory) : init.directory }
     this.id = init.overrides?.peer ?? standInId
     this.#members = [onlyMember(this.id)]
-    this.#plans = new TestPlans({
-      versions: init.versions,
-      durability: init.durability ?? 'os',
-      transformMs: init.transformMs ?? 10_000,
-      keepBefore: init.keepBefore ?? false,
-      programPort: init.programPort
-    })
+    this.#plans = new TestPlans(init)
     this.#config = init.config ?? exampleConfigOf(init.versions)
     const first = init.start ?? 1
     this.#servedVersions = {
@@ -157,9 +152,7 @@ export class TestObject {
 
   /** Returns the methods of one version, as a caller sees them. */
   at<C extends Contract>(version: number, contract: C): StubOf<C> {
-    return Object.fromEntries(
-      Object.keys(contract.methods).map(name => [name, (...args: unknown[]) => this.call(version, name, args)])
-    ) as unknown as StubOf<C>
+    return createStub(contract, (method, args) => this.call(version, method, args))
   }
 
   /** Makes a call with full control over its options. @throws CallError */
@@ -232,13 +225,14 @@ export class TestObject {
   }
 
   /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */
-  introduce(version: number): Promise<StateMeta> {
-    return this.#served(this.#switchHost(this.#upTo(version)))
+  async introduce(version: number): Promise<StateMeta> {
+    await this.beginToIntroduce(version)
+    return this.#built()
   }
 
   /** Like {@link introduce}, but does not wait until the new states of twin upgrades are built. `host.built()` waits for them. */
   beginToIntroduce(version: number): Promise<StateMeta> {
-    return this.#switchHost(this.#upTo(version))
+    return this.#switchHost({ highest: Math.max(this.#servedVersions.highest, version) })
   }
 
   /** Stops serving a version to which the object has not upgraded. */
@@ -302,7 +296,7 @@ export class TestObject {
     await this.#host.drain(drainMs)
     await this.#host.close()
     this.#host = await this.#start()
-    return this.#served(Promise.resolve(this.#meta))
+    return this.#built()
   }
 
   /** Simulates SIGKILL: abandons the host without closing it, and starts a new host on a copy of the current files. */
@@ -312,7 +306,7 @@ export class TestObject {
     await copyAtRest(this.#directory, copy)
     this.#directory = copy
     this.#host = await this.#start()
-    return this.#served(Promise.resolve(this.#meta))
+    return this.#built()
   }
 
   /** Closes the current host and any hosts that `crash` left behind. */
@@ -377,14 +371,9 @@ export class TestObject {
     return this.#meta
   }
 
-  async #served(switched: Promise<StateMeta>): Promise<StateMeta> {
-    await switched
+  async #built(): Promise<StateMeta> {
     await this.#host.built()
     return this.#meta
-  }
-
-  #upTo(version: number): Partial<ServedVersions> {
-    return { highest: Math.max(this.#servedVersions.highest, version) }
   }
 }
 

@@ -39,10 +39,10 @@ export function afterUpgrade(served: ServedVersions, version: number): ServedVer
 
 interface TestPlansInit {
   readonly versions: TestVersions
-  readonly durability: HostPlan['durability']
-  readonly transformMs: number
+  readonly durability?: HostPlan['durability']
+  readonly transformMs?: number
   /** See `TestObjectInit`. */
-  readonly keepBefore: boolean | 'ifNeeded'
+  readonly keepBefore?: boolean | 'ifNeeded'
   readonly programPort?: number | undefined
 }
 
@@ -79,8 +79,8 @@ export class TestPlans {
       rollBack,
       ...defined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
       ...this.#rollback(served),
-      durability: this.#init.durability,
-      limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs, heapMiB: 512 }
+      durability: this.#init.durability ?? 'os',
+      limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs ?? 10_000, heapMiB: 512 }
     }
   }
 
@@ -192,7 +192,7 @@ export class TestPlans {
     if (!onTrial) return {}
     if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { rollback: { by: 'transform' } }
     if (this.backOf(current) === 'exact') return { rollback: { by: 'exact', object: this.#objectPlan(before) } }
-    return this.#init.keepBefore !== false ? { rollback: { by: 'copy', to: before } } : {}
+    return this.#init.keepBefore ? { rollback: { by: 'copy', to: before } } : {}
   }
 
   #modelOf(version: number, role: 'past' | 'future'): SimulationModel {

@@ -7,6 +7,7 @@ import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
 import { afterClockJumpedBack, afterRun, anyRevision, beforeAttempt, membersTimerName, type Timer } from './timer.js'
+import type { HostRuntimeInit } from '../host-types.js'
 
 // A timer runs in two steps:
 // 1. The peer asks the host for due timers. The host stores a retry time for each of them.
@@ -45,14 +46,10 @@ export interface TimerControl {
   clear(selection: TimerSelection): Promise<number>
 }
 
-interface TimersInit {
-  /** The id of this peer. */
-  readonly peer?: string | undefined
+interface TimersInit extends Pick<HostRuntimeInit, 'peer' | 'now' | 'onTimers'> {
   readonly store: Store
   readonly lane: Lane
   readonly meta: () => StateMeta
-  readonly now: () => number
-  readonly onTimers?: (revisions: readonly number[]) => void
 }
 
 const dueAtOnce = 32
