@@ -1,13 +1,6 @@
-import type { Contract, Method, SimulationDefinition } from '@instar/simulator-runtime'
+import type { Contract, Method, SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { counterpartIn, isGrpcStream, isPassing } from '@instar/simulator-runtime/grpc'
 import { changeOfMethod, grpcFacts } from './grpc-facts.js'
-
-interface GrpcUpgrade {
-  readonly from: Contract
-  readonly to: Contract
-  readonly past: SimulationDefinition | undefined
-  readonly future: SimulationDefinition | undefined
-}
 
 /**
  * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method needs that only if the upgrade
@@ -15,7 +8,7 @@ interface GrpcUpgrade {
  *
  * @throws TypeError that names the method and the field
  */
-export function assertGrpcServed({ from, to, past, future }: GrpcUpgrade): void {
+export function assertGrpcServed(from: Contract, to: Contract, { past, future }: Partial<UpgradeDefinition>): void {
   assertServed('past', past, from, to)
   if (future !== undefined) assertServed('future', future, to, from)
 }

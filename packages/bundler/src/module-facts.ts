@@ -95,11 +95,12 @@ export function factsOf(exported: unknown): ModuleFacts {
       compatible: false
     }
   }
-  const { from, to, future, past, calls } = definition as Partial<UpgradeDefinition>
+  const upgrade = definition as Partial<UpgradeDefinition>
+  const { from, to, future, past, calls } = upgrade
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
   const contract = classFacts(to)
   const oldContract = contractFacts(from)
-  assertGrpcServed({ from, to: to.contract, past, future })
+  assertGrpcServed(from, to.contract, upgrade)
   return {
     kind: 'upgrade',
     newClass: contract.name,
@@ -109,14 +110,14 @@ export function factsOf(exported: unknown): ModuleFacts {
     ...relationsOf(to),
     ...defined({
       simulationCalls: (future ?? past) && callFacts(calls),
-      program: programFacts(to, definition as Partial<UpgradeDefinition>),
+      program: programFacts(to, upgrade),
       config: requiredConfig(to),
       future: future && modelOf(future, to.contract, from),
       past: past && modelOf(past, from, to.contract)
     }),
-    transform: transformOf(definition as Partial<UpgradeDefinition>),
-    ...reverseOf(definition as Partial<UpgradeDefinition>),
-    ...healthOf(definition as Partial<UpgradeDefinition>),
+    transform: transformOf(upgrade),
+    ...reverseOf(upgrade),
+    ...healthOf(upgrade),
     state: stateOf(to),
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined

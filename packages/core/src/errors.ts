@@ -182,3 +182,10 @@ export function errorCodeOf(thrown: unknown): string {
 export function unlessMissing(thrown: unknown): undefined {
   if (errorCodeOf(thrown) !== 'ENOENT') throw thrown
 }
+
+/** Returns a handler for `catch` that turns an error with this code into `undefined`, and throws every other error again. */
+export function unlessCode(code: ErrorCode): (thrown: unknown) => undefined {
+  return thrown => {
+    if (errorCodeOf(thrown) !== code) throw thrown
+  }
+}

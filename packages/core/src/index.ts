@@ -188,6 +188,7 @@ export {
   invariant,
   InvariantViolation,
   messageOf,
+  unlessCode,
   unlessMissing,
   type ErrorCode,
   type ErrorDetail

@@ -1,6 +1,5 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { BuiltBundle } from '@instar/bundler'
 import {
   builtRuntime,
   appendVersion,
@@ -12,7 +11,6 @@ import {
   noClass,
   type ClassUpgrade,
   type Descriptor,
-  type StateKind,
   type Token
 } from '@instar/core'
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
@@ -21,8 +19,7 @@ import {
   assertStillSupported,
   contractHash,
   unknownContract,
-  type BuiltClass,
-  type BuiltProgram
+  type BuiltClass
 } from '@instar/planner'
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
@@ -50,20 +47,13 @@ export interface Genesis {
   readonly write: (dataDirectory: string, keysDirectory: string, protection: NewProtection) => Promise<string>
 }
 
-interface GenesisClass extends Pick<ClassUpgrade, 'contract' | 'calls'> {
-  readonly built: BuiltBundle
-  readonly className: string
-  readonly state: StateKind
-  readonly config: string[] | undefined
-  readonly builtProgram: BuiltProgram | undefined
-}
+type GenesisClass = BuiltClass & Pick<ClassUpgrade, 'calls'>
 
 /** Checks the classes of version 1. No files are written until the caller runs the returned `write` function. */
 export function buildGenesis(init: GenesisInit): Genesis {
   const classes: GenesisClass[] = []
-  const hints: string[] = []
   for (const { name, module } of init.modules) {
-    const { built, facts, builtProgram, hints: found, source: entry } = module
+    const { facts, builtProgram, source: entry } = module
     if (facts.kind !== 'class')
       throw new InstarError('BadInput', `${entry} defines an upgrade, but version 1 needs a class (defineClass).`)
     if (name !== undefined && name !== facts.newClass)
@@ -82,16 +72,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
     })
     assertStillSupported(entry, { ...facts, program: builtProgram?.program, back: 'none' })
     assertNoSecrets(builtProgram, init.public)
-    classes.push({
-      built,
-      contract: contractHash(facts.contract),
-      calls,
-      builtProgram,
-      className: facts.newClass,
-      state: facts.state,
-      config: facts.config
-    })
-    hints.push(...found)
+    classes.push({ ...module, calls })
   }
   const descriptor = (network: string): Descriptor =>
     withRuntime({
@@ -110,10 +91,10 @@ export function buildGenesis(init: GenesisInit): Genesis {
   // The network has no id yet, and the check needs none.
   assertCallsServed(appendVersion([], descriptor('0'.repeat(64))), [])
   return {
-    classes: classes.map(each => each.className),
+    classes: classes.map(each => each.facts.newClass),
     hasPrograms: classes.some(each => each.builtProgram !== undefined),
     files: classes.flatMap(filesOf),
-    hints,
+    hints: classes.flatMap(each => each.hints),
     async write(dataDirectory, keysDirectory, protection) {
       const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
       const { withReleaseFolder } = await import('@instar/bundler')
@@ -133,7 +114,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         ledger: openAdmissionLedger(join(keysDirectory, admissionLedgerFile))
       }
       const certificates = new Map<string, Uint8Array>()
-      for (const className of init.isWithoutService === true ? [noClass] : classes.map(each => each.className)) {
+      for (const className of init.isWithoutService === true ? [noClass] : classes.map(each => each.facts.newClass)) {
         const terms = { network, peer, class: className, nowMs, lifeMs: Infinity }
         certificates.set(className, (await signCertificate(terms, keys)).bytes)
       }
@@ -156,8 +137,8 @@ export function buildGenesis(init: GenesisInit): Genesis {
 
 function stepsOf(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
   const steps = classes
-    .map(({ className, builtProgram }) => ({
-      className,
+    .map(({ facts, builtProgram }) => ({
+      className: facts.newClass,
       files: builtProgram?.steps ?? {},
       gone: [],
       accepted: [],
@@ -167,19 +148,18 @@ function stepsOf(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
   return steps.length === 0 ? {} : { steps }
 }
 
-function filesOf({ className, builtProgram }: GenesisClass): FileChanges[] {
+function filesOf({ facts, builtProgram }: GenesisClass): FileChanges[] {
   return filesOfProgram(builtProgram?.program).flatMap(({ bundle: id, ...of }) => {
     const manifest = builtProgram?.bundles.find(each => each.bundle === id)?.manifest
-    return manifest === undefined ? [] : { className, ...of, ...changedPaths(undefined, manifest) }
+    return manifest === undefined ? [] : { className: facts.newClass, ...of, ...changedPaths(undefined, manifest) }
   })
 }
 
-function genesisClass(
-  { className, built, builtProgram, state, config, contract, calls }: GenesisClass,
-  init: GenesisInit
-): ClassUpgrade {
+function genesisClass({ built, builtProgram, facts, calls }: GenesisClass, init: GenesisInit): ClassUpgrade {
+  const { newClass, state, config } = facts
+  const contract = contractHash(facts.contract)
   return {
-    newClass: className,
+    newClass,
     bundle: built.bundle,
     entry: built.entry,
     compatible: false,

@@ -7,7 +7,8 @@ import {
   type Strategy,
   durationWords,
   partsOf,
-  type Schedule
+  type Schedule,
+  type Group
 } from '@instar/core'
 import { ScheduleSandbox } from '@instar/node/schedule'
 import type { BuiltSchedule } from '@instar/planner'
@@ -76,11 +77,7 @@ interface Surroundings {
   /** The names of all classes at the new version. */
   readonly classes: readonly string[]
   /** The replica groups, each with the maximum number of members that may be down at once. */
-  readonly groups: ReadonlyArray<{
-    readonly group: string
-    readonly limit: number
-    readonly members: readonly string[]
-  }>
+  readonly groups: ReadonlyArray<Pick<Group, 'group' | 'limit' | 'members'>>
 }
 
 /** Returns a sentence that explains why peers could never follow this schedule, or undefined if the schedule is feasible. */

@@ -21,6 +21,10 @@ export interface CheckRecord {
   readonly checkedAt: string
 }
 
+type CheckWords = { readonly text: string; readonly isWarning: boolean }
+
+const warning = (text: string): CheckWords => ({ text, isWarning: true })
+
 function pathOf(out: string, bundle: string): string {
   return join(out, 'checks', `${bundle}.json`)
 }
@@ -38,56 +42,32 @@ async function readCheckRecord(out: string, bundle: string): Promise<CheckRecord
   return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
 }
 
-function checkWords(
-  className: string,
-  record: CheckRecord | undefined
-): { readonly text: string; readonly isWarning: boolean } {
-  if (record === undefined) {
-    return {
-      text: `There is no record that the upgrade to ${className} was checked (instar upgrade check).`,
-      isWarning: true
-    }
-  }
+function checkWords(className: string, record: CheckRecord | undefined): CheckWords {
+  if (record === undefined)
+    return warning(`There is no record that the upgrade to ${className} was checked (instar upgrade check).`)
   const { histories, seed, instar, checkedAt, passed, specified } = record
   const by = `${histories} histories, seed ${seed}, Instar ${instar}, ${checkedAt}`
-  if (!passed) return { text: `The check of the upgrade to ${className} failed (${by}).`, isWarning: true }
-  if (!(histories > 0)) {
-    return {
-      text: `The upgrade to ${className} was not checked, because its check ran no history (${by}).`,
-      isWarning: true
-    }
-  }
+  if (!passed) return warning(`The check of the upgrade to ${className} failed (${by}).`)
+  if (!(histories > 0))
+    return warning(`The upgrade to ${className} was not checked, because its check ran no history (${by}).`)
   // The record file is untrusted, so `gaps` may not be a list of strings.
   const gaps = [record.gaps].flat().filter(each => typeof each === 'string')
-  if (!specified) {
-    return {
-      text: [
-        `The upgrade to ${className} was checked without a specification, so the check was incomplete (${by}).`,
-        ...gaps
-      ].join(' '),
-      isWarning: true
-    }
-  }
-  const text = [`According to the author, the upgrade to ${className} passed its check (${by}).`, ...gaps].join(' ')
-  return { text, isWarning: gaps.length > 0 }
+  const outcome = specified
+    ? `According to the author, the upgrade to ${className} passed its check (${by}).`
+    : `The upgrade to ${className} was checked without a specification, so the check was incomplete (${by}).`
+  return { text: [outcome, ...gaps].join(' '), isWarning: !specified || gaps.length > 0 }
 }
 
 /**
  * Reports for each upgraded class whether `instar upgrade check` has tested it. Skips new classes. @param folder the folder of the proposal
  */
-export function checksOf(
-  { classes }: Descriptor,
-  folder: string
-): Promise<ReadonlyArray<ReturnType<typeof checkWords>>> {
+export function checksOf({ classes }: Descriptor, folder: string): Promise<readonly CheckWords[]> {
   const changed = classes.filter(each => each.oldClass !== undefined)
   return Promise.all(
     changed.map(async ({ newClass, program, bundle }) =>
       program === undefined
         ? checkWords(newClass, await readCheckRecord(folder, bundle))
-        : {
-            text: `${newClass} is a program, which instar upgrade check cannot test: ask the author how it was tested.`,
-            isWarning: true
-          }
+        : warning(`${newClass} is a program, which instar upgrade check cannot test: ask the author how it was tested.`)
     )
   )
 }

@@ -26,13 +26,15 @@ export function functionsIn({ classes }: Descriptor): readonly CodeRef[] {
 export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<readonly string[]> {
   if (proposal.kind !== 'upgrade') return []
   const listings = functionsIn(proposal.change.descriptor).map(async code => {
-    const lines = await linesOf(code, join(dirname(path), 'bundles', code.bundle))
-    if (lines === undefined)
+    const bytes = await moduleOf(code, path)
+    if (bytes === undefined)
       return [
         '',
         `Warning: the scheduling function ${code.entry} cannot be shown. Put the folder bundles/ beside the proposal.`
       ]
-    const numbered = lines.map((line, i) => `${String(i + 1).padStart(4)} | ${line}`)
+    const numbered = splitLines(Buffer.from(bytes).toString()).map(
+      (line, i) => `${String(i + 1).padStart(4)} | ${line}`
+    )
     return ['', `The scheduling function ${code.entry}, as peers run it:`, ...numbered]
   })
   return (await Promise.all(listings)).flat()
@@ -61,18 +63,13 @@ export async function readFunctions(
   path: string
 ): Promise<(code: CodeRef) => Uint8Array | undefined> {
   const found = new Map<string, Uint8Array | undefined>()
-  for (const code of functionsIn(descriptor))
-    found.set(`${code.bundle}/${code.entry}`, await moduleOf(code, join(dirname(path), 'bundles', code.bundle)))
+  for (const code of functionsIn(descriptor)) found.set(`${code.bundle}/${code.entry}`, await moduleOf(code, path))
   return ({ bundle, entry }) => found.get(`${bundle}/${entry}`)
 }
 
-async function moduleOf({ bundle, entry }: CodeRef, folder: string): Promise<Uint8Array | undefined> {
+async function moduleOf({ bundle, entry }: CodeRef, proposalPath: string): Promise<Uint8Array | undefined> {
+  const folder = join(dirname(proposalPath), 'bundles', bundle)
   return existsSync(folder) ? (await readNamedBundle(bundle, folder)).files.get(entry) : undefined
-}
-
-async function linesOf(code: CodeRef, folder: string): Promise<readonly string[] | undefined> {
-  const bytes = await moduleOf(code, folder)
-  return bytes && splitLines(Buffer.from(bytes).toString())
 }
 
 /** Splits code at every JavaScript line terminator, so that a malicious bundle cannot make code look like part of a comment. */

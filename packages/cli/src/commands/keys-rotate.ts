@@ -1,14 +1,6 @@
 import { resolve } from 'node:path'
 import { InstarError, defined } from '@instar/core'
-import type {
-  MetadataRole,
-  Proposal,
-  ProposeInit,
-  ExportedKey,
-  PublicKey,
-  RoleChange,
-  TrustState
-} from '@instar/signer'
+import type { MetadataRole, Proposal, ProposeInit, ExportedKey, RoleChange, TrustState } from '@instar/signer'
 import { InvalidArgumentError } from 'commander'
 import { readInputFile } from '../files.js'
 import type { Command } from '../command.js'
@@ -18,7 +10,12 @@ import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
 import { collect } from '../options/values.js'
 import { offerProposal } from '../signing/sign-and-publish.js'
 
-interface Options extends OfferOptions, RotationOptions {}
+interface Options extends OfferOptions {
+  readonly role?: MetadataRole
+  readonly add?: readonly string[]
+  readonly remove?: readonly string[]
+  readonly threshold?: readonly RoleThreshold[]
+}
 
 export function addKeysRotate(keys: Command): void {
   const command = keys
@@ -56,26 +53,12 @@ async function rotation(init: ProposeInit, options: Options, io: Io): Promise<Pr
     : propose('root', { roles: changes, decisions: [] }, init)
 }
 
-export interface RotationOptions {
-  readonly role?: MetadataRole
-  readonly add?: readonly string[]
-  readonly remove?: readonly string[]
-  readonly threshold?: readonly RoleThreshold[]
-}
-
 export type RoleChanges = Readonly<Partial<Record<MetadataRole, RoleChange>>>
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
-async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io): Promise<RoleChanges> {
+async function roleChangesOf(words: Options, trusted: TrustState, io: Io): Promise<RoleChanges> {
   const { authorizedKeys, metadataRoles } = await import('@instar/signer')
   const added = (await Promise.all((words.add ?? []).map(file => readExportedKeys(resolve(io.cwd, file))))).flat()
-  const add = new Map<MetadataRole, PublicKey[]>()
-  for (const { role: madeFor, key } of added) {
-    const role = words.role ?? madeFor
-    // Skip keys that the role already has.
-    if (authorizedKeys(trusted, role).includes(key.keyId)) continue
-    add.set(role, [...(add.get(role) ?? []), key])
-  }
   const roles = words.role === undefined ? metadataRoles : [words.role]
   const other = words.threshold?.find(each => !roles.includes(each.role))?.role
   if (other !== undefined)
@@ -83,18 +66,16 @@ async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io
       'BadInput',
       `--threshold for ${other} has no effect with another --role: leave out one of them.`
     )
-  const remove = (words.remove ?? []).map(digits => keyMeant(digits, roles, trusted, authorizedKeys))
+  const all = new Set(roles.flatMap(role => authorizedKeys(trusted, role)))
+  const remove = (words.remove ?? []).map(digits => keyMeant(digits, all))
   const changes = roles.map((role): readonly [MetadataRole, RoleChange] => {
     const held = authorizedKeys(trusted, role)
     const threshold = words.threshold?.find(each => each.role === role)?.threshold
-    return [
-      role,
-      {
-        add: add.get(role) ?? [],
-        remove: remove.filter(each => held.includes(each)),
-        ...defined({ threshold })
-      }
-    ]
+    // Skip keys that the role already has.
+    const add = added
+      .filter(each => (words.role ?? each.role) === role && !held.includes(each.key.keyId))
+      .map(each => each.key)
+    return [role, { add, remove: remove.filter(each => held.includes(each)), ...defined({ threshold }) }]
   })
   return Object.fromEntries(
     changes.filter(([, { add, remove, threshold }]) => add.length + remove.length > 0 || threshold !== undefined)
@@ -102,13 +83,7 @@ async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io
 }
 
 /** Returns the key id that starts with the given prefix. @throws InstarError BadInput if no key or several keys match */
-function keyMeant(
-  digits: string,
-  roles: readonly MetadataRole[],
-  trusted: TrustState,
-  keysOf: (state: TrustState, role: MetadataRole) => readonly string[]
-): string {
-  const all = new Set(roles.flatMap(role => keysOf(trusted, role)))
+function keyMeant(digits: string, all: ReadonlySet<string>): string {
   const [found, other] = [...all].filter(each => digits.length >= 8 && each.startsWith(digits.toLowerCase()))
   if (found !== undefined && other === undefined) return found
   throw new InstarError(

@@ -6,7 +6,6 @@ import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type JsonOptions, type WriteOptions } from '../options/global.js'
 import {
-  collectRole,
   parseScheme,
   rolesHelp,
   parseRole,
@@ -16,6 +15,7 @@ import {
   type NewPassphraseOptions
 } from '../options/keystore.js'
 import { maybeHideFromGit } from '../trust/keystore.js'
+import { repeated } from '../options/values.js'
 
 export function addKeysCommands(keys: Command): void {
   for (const add of [addKeysCreate, addKeysList, addKeysImport, addKeysExport]) add(keys)
@@ -35,7 +35,11 @@ function addKeysCreate(keys: Command): void {
       'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after the key has been added to the role. To have the key added, send the output of instar keys export to the holders of the root keys. For a halt or admission key, send the output to the holders of the targets keys instead.'
     )
     .keys('the keystore; created if it does not exist')
-    .requiredOption('--role <role>', 'the role of the key; repeat the option to create several keys', collectRole)
+    .requiredOption(
+      '--role <role>',
+      'the role of the key; repeat the option to create several keys',
+      repeated(parseRole)
+    )
     .option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519', parseScheme, 'ed25519')
     .without('--data', '--timeout')
     .addHelpText('after', rolesHelp)
@@ -229,16 +233,12 @@ export interface KeyMaterial {
   readonly role?: MetadataRole
 }
 
-interface Options {
-  readonly oldPassphraseFile?: string
-}
-
 /**
  * Reads a private key (PEM), a public key (PEM) or an exported key (JSON).
  *
  * @throws InstarError BadInput for any other content, KeyUnsafe if other users can read the private key, KeyLocked for a wrong passphrase
  */
-async function readKeyMaterial(path: string, options: Options, io: Io): Promise<KeyMaterial> {
+async function readKeyMaterial(path: string, options: ImportOptions, io: Io): Promise<KeyMaterial> {
   const { assertPrivate, importPublicKey, parseExportedKey } = await import('@instar/signer')
   const text = (await readInputFile(path)).toString()
   if (text.trimStart().startsWith('{')) return parseExportedKey(text)
@@ -254,7 +254,7 @@ async function readKeyMaterial(path: string, options: Options, io: Io): Promise<
   return { key: pair.key, pair }
 }
 
-async function importPrivate(path: string, pem: string, options: Options, io: Io): Promise<KeyPair> {
+async function importPrivate(path: string, pem: string, options: ImportOptions, io: Io): Promise<KeyPair> {
   const { importKeyPair } = await import('@instar/signer')
   const isEncrypted = /-----BEGIN ENCRYPTED |^Proc-Type: 4,ENCRYPTED/m.test(pem)
   const passphrase = isEncrypted ? await oldPassphrase(path, options, io) : undefined
@@ -268,7 +268,7 @@ async function importPrivate(path: string, pem: string, options: Options, io: Io
   }
 }
 
-async function oldPassphrase(path: string, { oldPassphraseFile }: Options, io: Io): Promise<string> {
+async function oldPassphrase(path: string, { oldPassphraseFile }: ImportOptions, io: Io): Promise<string> {
   if (oldPassphraseFile !== undefined) {
     const { readPassphraseFile } = await import('@instar/signer')
     return readPassphraseFile(resolve(io.cwd, oldPassphraseFile))

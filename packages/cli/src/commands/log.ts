@@ -1,5 +1,5 @@
-import { InstarError, plural } from '@instar/core'
-import { auditTail, checkAudit, type AuditHead } from '@instar/node/control'
+import { InstarError, plural, unlessCode } from '@instar/core'
+import { auditTail, checkAudit } from '@instar/node/control'
 import { between } from '../options/values.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -41,7 +41,9 @@ export function addLog(program: Command): void {
 
 async function checkLog(options: PeerOptions, io: Io): Promise<void> {
   const directory = dataDirectoryOf(options, io)
-  const { flaw, head, ...check } = await checkAudit(directory, await runningHead(options, io))
+  // Ask a running peer for its last line before reading the files, so that they already contain that line.
+  const running = await withPeer(options, io, client => client.status()).catch(unlessCode('PeerNotRunning'))
+  const { flaw, head, ...check } = await checkAudit(directory, running?.audit)
   if (flaw !== undefined) {
     const place = flaw.line === 0 ? flaw.file : `${flaw.file}, line ${flaw.line}`
     throw new InstarError(
@@ -58,15 +60,4 @@ async function checkLog(options: PeerOptions, io: Io): Promise<void> {
     ...(check.tornBytes === 0 ? [] : [`The last ${check.tornBytes} bytes are an incomplete line.`]),
     `head     ${head?.seq ?? 0} ${head?.hash ?? ''}`
   ])
-}
-
-/** Returns a running peer's last audit log line. Call this before reading the log files, so that they already contain that line. */
-async function runningHead(options: PeerOptions, io: Io): Promise<AuditHead | undefined> {
-  try {
-    const { audit } = await withPeer(options, io, async client => client.status())
-    return audit
-  } catch (thrown) {
-    if (thrown instanceof InstarError && thrown.code === 'PeerNotRunning') return undefined
-    throw thrown
-  }
 }

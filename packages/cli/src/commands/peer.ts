@@ -5,14 +5,8 @@ import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { confirm } from '../options/confirm.js'
-import {
-  type PeerOptions,
-  addDryRunOption,
-  type WriteOptions,
-  type JsonOptions,
-  dataDirectoryOf
-} from '../options/global.js'
+import { confirm, type ConfirmOptions } from '../options/confirm.js'
+import { type PeerOptions, addDryRunOption, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import { addInstallOptions, installFlags } from '../options/install.js'
 import { asPeerUser } from '../options/installed-peer.js'
 import type { Lines } from '../output/lines.js'
@@ -59,8 +53,6 @@ function notEnded(options: PeerOptions, io: Io, cause: InstarError): InstarError
   )
 }
 
-interface GcOptions extends PeerOptions, WriteOptions {}
-
 function addGc(peer: Command): void {
   const command = peer
     .command('gc')
@@ -70,7 +62,7 @@ function addGc(peer: Command): void {
     )
     .without('--timeout')
     .examples('instar peer gc --dry-run --data ./one', 'instar peer gc --json | jq "[.removed[].bytes] | add"')
-    .run(async (io, options: GcOptions) => {
+    .run(async (io, options: PeerOptions & WriteOptions) => {
       const dryRun = options.dryRun === true
       // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
       // delete.
@@ -175,11 +167,6 @@ function lossOf({ running, version, sinceMs, coverage }: RestoreOffer): string {
   return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back}${covered} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
 }
 
-interface ResetOptions extends JsonOptions, WriteOptions {
-  readonly data?: string
-  readonly yes?: true
-}
-
 function addPeerReset(peer: Command): void {
   const command = peer
     .command('reset')
@@ -190,7 +177,7 @@ function addPeerReset(peer: Command): void {
     .confirms()
     .without('--timeout')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
-    .run(async (io, options: ResetOptions) => {
+    .run(async (io, options: PeerOptions & ConfirmOptions) => {
       const dataDirectory = dataDirectoryOf(options, io)
       const question = `The object of this peer will start again with its initial state. Reset the peer in ${dataDirectory}?`
       if (!(await confirm(question, options, io))) {

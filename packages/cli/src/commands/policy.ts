@@ -11,10 +11,12 @@ import {
 import type { PolicyChange, ShownRule, PolicyRule } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io, Output } from '../io.js'
+import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseWindow, windowWords } from '../options/schedule.js'
 import { parseDuration, parseChannel } from '../options/values.js'
+
+type Options = PeerOptions & WriteOptions & { readonly remove?: readonly string[] }
 
 const sources = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
 
@@ -53,38 +55,22 @@ Examples:
   $ instar peer policy windows "sat,sun 01:00-05:00 Europe/Berlin" "daily 03:00-03:30" --data ./one
   $ instar peer policy --remove windows --data ./one`
     )
-    .run(
-      async (
-        io,
-        name: string | undefined,
-        words: readonly string[],
-        options: PeerOptions & WriteOptions & { readonly remove?: readonly string[] }
-      ) => {
-        const { remove = [] } = options
-        if (name === undefined && remove.length === 0) {
-          show(await withPeer(options, io, client => client.policy()), io)
-          return
-        }
-        const wanted = defined({
-          set: name === undefined ? undefined : (parseRule(name, words) as PolicyChange['set']),
-          unset: options.remove?.map(each => ruleNamed(each).rule)
-        })
-        return change(io, options, wanted, `${[name ?? [], remove].flat().join(' and ')} would be changed.`)
+    .run(async (io, name: string | undefined, words: readonly string[], options: Options) => {
+      const { remove = [] } = options
+      if (name === undefined && remove.length === 0) {
+        show(await withPeer(options, io, client => client.policy()), io)
+        return
       }
-    )
+      const wanted = defined({
+        set: name === undefined ? undefined : (parseRule(name, words) as PolicyChange['set']),
+        unset: options.remove?.map(each => ruleNamed(each).rule)
+      })
+      const isDry = options.dryRun === true
+      const rules = await withPeer(options, io, client => (isDry ? client.policy() : client.changePolicy(wanted)))
+      if (isDry) io.line(`Dry run: ${[name ?? [], remove].flat().join(' and ')} would be changed. Now:`)
+      show(rules, io)
+    })
   addDryRunOption(command)
-}
-
-async function change(
-  io: Io,
-  options: PeerOptions & WriteOptions,
-  policy: PolicyChange,
-  dryWords: string
-): Promise<void> {
-  const isDry = options.dryRun === true
-  const rules = await withPeer(options, io, async client => (isDry ? client.policy() : client.changePolicy(policy)))
-  if (isDry) io.line(`Dry run: ${dryWords} Now:`)
-  show(rules, io)
 }
 
 function show(rules: readonly ShownRule[], output: Output): void {

@@ -16,7 +16,13 @@ const codeCachedAfterMs = 3100
 export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
   keepTicksFast()
   // Install the signal handlers first, so that a signal during the start also stops the peer in order.
-  const interrupts = new Interrupts(io)
+  const firstInterrupt = Promise.withResolvers<undefined>()
+  let interrupts = 0
+  const release = io.onInterrupt(() => {
+    if (++interrupts > 1) return io.exit(interruptedExitCode)
+    io.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
+    firstInterrupt.resolve(undefined)
+  })
   try {
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
@@ -25,11 +31,11 @@ export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => 
     // The peer can fail before the `await` below. Without this handler, Node would then end the process.
     peer.stopped.catch(() => undefined)
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.
-    interrupts.first.then(() => peer.stop()).catch(() => undefined)
-    if (!interrupts.wasInterrupted()) {
+    firstInterrupt.promise.then(() => peer.stop()).catch(() => undefined)
+    if (interrupts === 0) {
       await serve(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
         // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
-        if (!interrupts.wasInterrupted() && !peer.wantsRestart) throw thrown
+        if (interrupts === 0 && !peer.wantsRestart) throw thrown
       })
     }
     await peer.stopped
@@ -41,7 +47,7 @@ export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => 
     // End the process explicitly, because timers of libp2p would keep it alive for another second.
     io.exit(0)
   } finally {
-    interrupts.release()
+    release()
   }
 }
 
@@ -63,26 +69,6 @@ async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<voi
   for (const warning of usesJournal(output) ? [] : peer.warnings())
     output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
   await Promise.race([peer.stopped, follow(dataDirectory, output)])
-}
-
-class Interrupts {
-  readonly #first = Promise.withResolvers<undefined>()
-  /** Resolves at the first Ctrl-C. The second Ctrl-C ends the process at once. */
-  readonly first = this.#first.promise
-  readonly release: () => void
-  #count = 0
-
-  constructor(io: Io) {
-    this.release = io.onInterrupt(() => {
-      if (++this.#count > 1) return io.exit(interruptedExitCode)
-      io.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
-      this.#first.resolve(undefined)
-    })
-  }
-
-  wasInterrupted(): boolean {
-    return this.#count > 0
-  }
 }
 
 async function introduce(

@@ -1,4 +1,4 @@
-import { encodeTicket, finite, parseTicket, classesAt, noClass, type TicketInvitation } from '@instar/core'
+import { encodeTicket, finite, parseTicket, classesAt, noClass } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -68,19 +68,8 @@ export function addTicket(program: Command): void {
   addKeystoreOptions(command)
 }
 
-interface Invited {
-  readonly invitation: TicketInvitation
-  readonly serial: string
-  readonly expiresMs: number
-}
-
 /** Signs an invitation for a ticket. The members that the ticket names are its witnesses. @throws InstarError BadInput, KeyNotAuthorized */
-async function invite(
-  client: ControlClient,
-  ticket: string,
-  options: Options & { readonly keys: string },
-  io: Io
-): Promise<Invited> {
+async function invite(client: ControlClient, ticket: string, options: Options & { readonly keys: string }, io: Io) {
   const { createInvitation } = await import('@instar/signer')
   const { group = [], memberFor: memberMs = Infinity } = options
   const status = await client.wholeStatus()

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { relative, resolve, extname, join } from 'node:path'
-import type { CheckCounts, CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
+import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
 import { defined, InstarError } from '@instar/core'
 import { instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
@@ -57,22 +57,24 @@ export function addUpgradeCheck(upgrade: Command): void {
       const release = io.onInterrupt(() =>
         stopped.abort(new Refused('Stopped before the end, so no record was written.'))
       )
-      const progress = await createProgress(io)
+      const page = io.isJson ? undefined : await io.openPage?.()
       try {
-        const checked = await checkModules({
-          entries: [genesis, ...upgrades].map(each => resolve(io.cwd, each)),
-          specifications: options.specification?.map(each => resolve(io.cwd, each)),
+        const entries = [genesis, ...upgrades].map(each => resolve(io.cwd, each))
+        const specifications =
+          options.specification?.map(each => resolve(io.cwd, each)) ?? entries.flatMap(each => besideOf(each) ?? [])
+        const checked = await checkModules(entries, specifications, {
           budget: { histories: options.histories, timeMs: options.budget },
           ...options.seed,
-          onProgress: progress.show,
+          onProgress: ({ histories, calls, events }) =>
+            page?.draw(`${histories} histories, ${calls} calls, ${events} events …`),
           signal: stopped.signal
         })
-        progress.done()
+        page?.clear()
         // A path repeats a single history. That does not test the whole upgrade, so do not record it as a check for signers.
         if (options.seed?.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
         await printReport(checked, io)
       } finally {
-        progress.done()
+        page?.clear()
         release()
       }
     })
@@ -82,20 +84,6 @@ function parseSeed(text: string): Seed {
   const [, seed, path] = /^(\d{1,10})(?::(\w+))?$/.exec(text) ?? []
   if (seed === undefined) throw new InvalidArgumentError('Copy the value from the report, such as 7 or 7:12.')
   return { seed: Number(seed), ...defined({ path }) }
-}
-
-interface Progress {
-  readonly show: (counts: CheckCounts) => void
-  readonly done: () => void
-}
-
-async function createProgress({ openPage, isJson }: Io): Promise<Progress> {
-  if (openPage === undefined || isJson) return { show: () => undefined, done: () => undefined }
-  const page = await openPage()
-  return {
-    show: ({ histories, calls, events }) => page.draw(`${histories} histories, ${calls} calls, ${events} events …`),
-    done: page.clear
-  }
 }
 
 /** The gaps in test coverage that cause a warning for signers. Each means that a whole method or upgrade was not tested. */
@@ -137,17 +125,7 @@ async function printReport({ report, bundles, specifications }: CheckedModules, 
   if (!report.passed) throw new Refused('No history ran: raise --histories or --budget.')
 }
 
-export interface CheckModulesInit extends Pick<
-  CheckUpgradeInit,
-  'budget' | 'seed' | 'path' | 'workers' | 'onProgress' | 'signal'
-> {
-  /** Paths of the module of version 1 and of all upgrade modules, in order. */
-  readonly entries: readonly string[]
-  /** Specification files that the author named. If undefined, the check uses the specifications next to the modules. */
-  readonly specifications: readonly string[] | undefined
-}
-
-export interface CheckedModules {
+interface CheckedModules {
   readonly report: CheckReport
   readonly bundles: readonly string[]
   readonly specifications: readonly string[]
@@ -158,26 +136,23 @@ export interface CheckedModules {
  *
  * @throws InstarError `BundleBuildFailed`, `BadInput`, or the reason of the aborted signal
  */
-async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
-  const { buildBundle, buildSpecification, writeBundle } = await import('@instar/bundler')
+async function checkModules(
+  entries: readonly string[],
+  specifications: readonly string[],
+  init: Omit<CheckUpgradeInit, 'versions' | 'specifications'>
+): Promise<CheckedModules> {
+  const { buildBundle, buildSpecification } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
-  const specifications = init.specifications ?? init.entries.flatMap(entry => besideOf(entry) ?? [])
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
   try {
     const built = []
-    for (const [i, entry] of init.entries.entries()) {
-      const bundle = await buildBundle({ entry })
-      await writeBundle(join(folder, String(i)), bundle)
+    for (const [i, entry] of entries.entries()) {
+      const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
       built.push({ id: bundle.bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
     for (const [i, file] of specifications.entries()) await buildSpecification(file, modules[i] ?? '')
-    const { budget, seed, path, workers, onProgress, signal } = init
-    const report = await checkUpgrade({
-      versions: built.map(each => each.path),
-      specifications: modules,
-      ...defined({ budget, seed, path, workers, onProgress, signal })
-    })
+    const report = await checkUpgrade({ ...init, versions: built.map(each => each.path), specifications: modules })
     return { report, bundles: built.map(each => each.id), specifications }
   } catch (error) {
     if (!(error instanceof TypeError)) throw error

@@ -8,7 +8,8 @@ import {
   hasService,
   InstarError,
   messageOf,
-  requiredConfigOf
+  requiredConfigOf,
+  unlessCode
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
@@ -111,9 +112,7 @@ async function askForValues(
   const values: Record<string, string> = {}
   for (const name of names) {
     const form = name.startsWith('database.') ? ' (such as own:postgresql://user:password@host/name)' : ''
-    const value = await io.askSecret(`${name}${form}: `).catch((thrown: unknown) => {
-      if (errorCodeOf(thrown) !== 'Stopped') throw thrown
-    })
+    const value = await io.askSecret(`${name}${form}: `).catch(unlessCode('Stopped'))
     if (!value) throw new InstarError('BadInput', waits)
     values[name] = value
   }

@@ -7,7 +7,7 @@ import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
 import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { EOL } from 'node:os'
 import { dirname } from 'node:path'
-import { errorCodeOf, InstarError } from '@instar/core'
+import { InstarError, unlessCode } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
@@ -113,7 +113,7 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   const { command, copyFrom } = findInstallation()
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
   const owner = uid === 0 ? undefined : await findUser(uid)
-  const user = owner?.name ?? standardUser
+  const user = owner ?? standardUser
   // A peer that has run keeps its data when the command is repeated.
   const isNew = !existsSync(dataPaths(data).journal)
   const adopted = isNew ? adoptedInPlace(options, io) : []
@@ -187,9 +187,7 @@ async function createDirectory(data: string): Promise<void> {
 /** Also stops a peer that runs in a terminal, because the unit could not use its directory. */
 async function stopPeer(data: string, io: Io): Promise<void> {
   if (existsSync(unitFile)) await runTool('systemctl', 'stop', unitName)
-  await withPeer({ data, timeout: stopMsMax }, io, client => client.stop()).catch((thrown: unknown) => {
-    if (errorCodeOf(thrown) !== 'PeerNotRunning') throw thrown
-  })
+  await withPeer({ data, timeout: stopMsMax }, io, client => client.stop()).catch(unlessCode('PeerNotRunning'))
 }
 
 async function writeUnit(lines: readonly string[]): Promise<void> {

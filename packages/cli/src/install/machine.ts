@@ -35,17 +35,11 @@ export async function runTool(tool: string, ...words: readonly string[]): Promis
   }
 }
 
-export interface User {
-  readonly name: string
-  readonly uid: number
-  readonly gid: number
-}
-
-/** Looks a user up by name or id. */
-export async function findUser(key: string | number): Promise<User | undefined> {
+/** Looks a user up by name or id, and returns the name. */
+export async function findUser(key: string | number): Promise<string | undefined> {
   // The tool fails for an unknown user.
-  const [name = '', , uid, gid] = (await runTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
-  return gid === undefined ? undefined : { name, uid: Number(uid), gid: Number(gid) }
+  const [name] = (await runTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
+  return name === '' ? undefined : name
 }
 
 /** Where the files of Instar are, and how the unit runs them. */

@@ -128,8 +128,4 @@ export const rolesHelp = [
 
 export const parseRole = oneOf('role', Object.keys(roles) as MetadataRole[])
 
-export function collectRole(text: string, before: readonly MetadataRole[] = []): readonly MetadataRole[] {
-  return [...before, parseRole(text)]
-}
-
 export const parseScheme = oneOf('scheme', Object.keys(schemes) as Scheme[])

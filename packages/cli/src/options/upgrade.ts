@@ -6,7 +6,7 @@ import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
 import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
-import { oneOf, parseCount, parseDuration, parseVersion } from './values.js'
+import { oneOf, parseCount, parseDuration, parseVersion, repeated } from './values.js'
 
 export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
   readonly schedule: WrittenStrategy
@@ -72,7 +72,7 @@ export function addUpgradeOptions(command: Command): Command {
       new Option(
         '--back <how>',
         'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "copy". A program gets "exact" by default only if it is replicated, and then never "copy"'
-      ).choices(rollbackModes)
+      ).choices(['exact', 'transform', 'copy', 'none'] satisfies Array<ClassUpgrade['back']>)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
   return addDryRunOption(command).rareOptions(headings)
@@ -121,7 +121,7 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--reads <version>',
       'your code reads the data of this version, so its peers get the release; a superseded version stays superseded; may be repeated',
-      collectVersion
+      repeated(parseVersion)
     )
     .option(
       '--had <file>=<earlier>',
@@ -131,7 +131,7 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--from <version>[=<module>]',
       'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
-      collectStart
+      repeated(parseStart)
     )
 }
 
@@ -140,14 +140,6 @@ function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOpti
   if (file !== undefined) return { ...before, [basename(file)]: basename(earlier) }
   if (text === 'none') return { ...before, [otherSteps]: text }
   throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
-}
-
-function collectVersion(text: string, before: readonly number[] = []): readonly number[] {
-  return [...before, parseVersion(text)]
-}
-
-function collectStart(text: string, before: readonly NamedStart[] = []): readonly NamedStart[] {
-  return [...before, parseStart(text)]
 }
 
 function parseStart(text: string): NamedStart {
@@ -243,9 +235,6 @@ function parseSize(text: string): number {
   if (digits === undefined) throw new InvalidArgumentError('A size has the form 512MiB, 4GiB or 1TiB.')
   return Number(digits) * (unitBytes[unit] ?? 1)
 }
-
-/** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
-const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<ClassUpgrade['back']>
 
 /** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
 export interface IrreversibleOptions {

@@ -13,8 +13,11 @@ export function parseCount(text: string): number {
   return Number(text)
 }
 
-export function collect(value: string, before: readonly string[] = []): readonly string[] {
-  return [...before, value]
+export const collect = repeated(text => text)
+
+/** Turns the parser of one value into the parser of an option that may be repeated. */
+export function repeated<T>(parse: (text: string) => T): (text: string, before?: readonly T[]) => readonly T[] {
+  return (text, before = []) => [...before, parse(text)]
 }
 
 /** Parses the value of a remembered option. `none` turns the option off. */

@@ -1,5 +1,5 @@
 import { defined, InstarError, shortPeer, noClass } from '@instar/core'
-import type { CertificateStatus, NeighbourStatus, PeerStatus } from '@instar/node/control'
+import type { CertificateStatus, PeerStatus } from '@instar/node/control'
 
 /** A peer that will get a certificate. The certificate names its class and groups. */
 export interface Admittee {
@@ -15,10 +15,6 @@ export interface Admittee {
 interface Terms {
   readonly class?: string
   readonly group?: readonly string[]
-}
-
-type Counted = Pick<NeighbourStatus, 'peer' | 'class' | 'admitted'> & {
-  readonly certificate?: CertificateStatus | undefined
 }
 
 /**
@@ -61,7 +57,7 @@ export function membersWith(
 ): readonly Admittee[] {
   // A peer shows its own certificate even if that is revoked. The list of expiries contains only certificates that are not.
   const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
-  const known: readonly Counted[] = [...(isMember ? [selfOf(status)] : []), ...status.peers]
+  const known = [...(isMember ? [selfOf(status)] : []), ...status.peers]
   return known.flatMap(({ peer, class: name, admitted, certificate }) => {
     if (certificate === undefined || !matches(certificate)) return []
     const { groups, expires: until, memberMs: lifeMs } = certificate
@@ -87,6 +83,6 @@ export function localClass({ joined, class: name }: PeerStatus, classes: readonl
   throw new InstarError('BadInput', `The local peer ${cause}, so it has no class: give one with --class.`)
 }
 
-function selfOf({ peer, class: name, admission }: PeerStatus): Counted {
+function selfOf({ peer, class: name, admission }: PeerStatus) {
   return { peer, class: name, admitted: admission.admitted, certificate: admission.certificate }
 }

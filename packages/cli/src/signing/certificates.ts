@@ -46,7 +46,7 @@ export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): 
       const { admittee, record } = signed[i] as Signed
       io.result(
         { ...record, outcome },
-        () => `Admitted ${admittanceWords(admittee)}, certificate ${record.serial}. ${deliveryWords(outcome)}`
+        () => `Admitted ${admittanceWords(admittee)}, certificate ${record.serial}. ${deliveryWords[outcome]}`
       )
     }
   }
@@ -130,7 +130,7 @@ export async function deliverCertificates(path: string, options: PeerOptions & W
     const { peer, certificate, outcome } = answer
     io.result(
       answer,
-      () => `${file} admits ${peer} until ${certificate.expires ?? 'it is revoked'}. ${deliveryWords(outcome)}`
+      () => `${file} admits ${peer} until ${certificate.expires ?? 'it is revoked'}. ${deliveryWords[outcome]}`
     )
   }
 }
@@ -203,13 +203,8 @@ async function filesIn(path: string, io: Io): Promise<readonly string[]> {
   return isFolder(at) ? (await readdir(at)).sort().map(name => join(path, name)) : [path]
 }
 
-function deliveryWords(outcome: CertificateAnswer['outcome']): string {
-  switch (outcome) {
-    case 'kept':
-      return 'The local peer uses it from now on.'
-    case 'handedOver':
-      return 'It was delivered to the peer.'
-    case 'waits':
-      return 'The peer is not reachable now. The local peer will deliver the certificate as soon as it is connected to it.'
-  }
+const deliveryWords: Readonly<Record<CertificateAnswer['outcome'], string>> = {
+  kept: 'The local peer uses it from now on.',
+  handedOver: 'It was delivered to the peer.',
+  waits: 'The peer is not reachable now. The local peer will deliver the certificate as soon as it is connected to it.'
 }

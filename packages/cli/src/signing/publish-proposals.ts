@@ -76,12 +76,11 @@ async function publish(ready: readonly ReadyProposal[], options: PublishOptions,
   const finished = await withPeer(options, io, async client => {
     await catchUp(client, io)
     const finished = await finish(ready, client, options, io)
-    if (isDry) return finished
-    await submitDocuments(client, finished, io)
+    if (!isDry) await submitDocuments(client, finished, io)
     return finished
   })
   if (!isDry && options.isVisitor === true) await awaitDelivery(finished.state, options, io)
-  for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf))) {
+  for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf(proposal)))) {
     io.result(isDry ? { ...record, dryRun: true } : record, () =>
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
     )
@@ -253,15 +252,11 @@ function noteOnlyCopy(version: number, why: string, io: Io): void {
   io.result({ version, holders: [] }, () => io.style('yellow', note))
 }
 
-function publishedWords(
-  proposal: Proposal,
-  numberOf: (proposal: Proposal) => number
-): { readonly record: object; readonly text: string } {
+function publishedWords(proposal: Proposal, number: number): { readonly record: object; readonly text: string } {
   if (proposal.kind === 'upgrade') {
     const { version, title } = proposal.change.descriptor
     return { record: { published: version }, text: `version ${version}, ${title},` }
   }
-  const number = numberOf(proposal)
   return { record: { published: proposal.kind, number }, text: `${proposal.kind} ${number}` }
 }
 

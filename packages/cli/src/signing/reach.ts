@@ -1,7 +1,7 @@
 // Shows the signer which members have a published document. Absent members are normal, so they cause no wait and no failure.
 
 import { setTimeout as pause } from 'node:timers/promises'
-import { errorCodeOf, namePeers, plural } from '@instar/core'
+import { namePeers, plural, unlessCode } from '@instar/core'
 import type { NeighbourHeads } from '@instar/node/control'
 import type { Proposal, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
@@ -63,9 +63,7 @@ async function pollNeighbours(state: TrustState, options: PeerOptions, io: Io): 
       if (neighbours.every(each => isNeighbourUpToDate(each, state))) return
       await pause(lookEveryMs)
     }
-  }).catch((thrown: unknown) => {
-    if (errorCodeOf(thrown) !== 'Timeout') throw thrown
-  })
+  }).catch(unlessCode('Timeout'))
   return neighbours
 }
 

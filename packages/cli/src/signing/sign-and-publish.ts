@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { defined, InstarError, plural } from '@instar/core'
+import { defined, plural, errorCodeOf } from '@instar/core'
 import type { Keystore, Proposal, ProposeInit, TrustState, AdmissionChange } from '@instar/signer'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -103,14 +103,10 @@ async function signOnFreeNumber(
     try {
       return await addSignatures(next, trusted, await availableSigners(next, trusted, keystore), keystore, io)
     } catch (thrown) {
-      if (!isTaken(thrown) || tried === numbersTried) throw thrown
+      if (errorCodeOf(thrown) !== 'ProposalConflict' || tried === numbersTried) throw thrown
       next = await make({ trusted, nowMs: io.now(), number: numberOf(next) + 1 })
     }
   }
-}
-
-function isTaken(thrown: unknown): boolean {
-  return thrown instanceof InstarError && thrown.code === 'ProposalConflict'
 }
 
 /**

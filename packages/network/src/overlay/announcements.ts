@@ -21,7 +21,7 @@ import {
 } from '@instar/core'
 import pLimit from 'p-limit'
 import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
-import type { StoredAnnouncement } from '../store/store.js'
+import type { Store } from '../store/store.js'
 import {
   claimedSignerOf,
   completeEnvelope,
@@ -64,11 +64,7 @@ export interface AnnouncementsInit extends Pick<
    * they relay the reply to that copy.
    */
   readonly onAnswer?: () => void
-  readonly store: {
-    readAnnouncements(): Promise<readonly StoredAnnouncement[]>
-    writeAnnouncement(announcement: StoredAnnouncement): Promise<void>
-    dropAnnouncement(peer: string): Promise<void>
-  }
+  readonly store: Pick<Store, 'readAnnouncements' | 'writeAnnouncement' | 'dropAnnouncement'>
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
@@ -148,12 +144,8 @@ export class Announcements {
 
   /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
   async start(): Promise<void> {
-    for (const {
-      peer,
-      envelope,
-      receivedAtMs,
-      silentSinceMs = Infinity
-    } of await this.#init.store.readAnnouncements()) {
+    const stored = await this.#init.store.readAnnouncements()
+    for (const { peer, envelope, receivedAtMs, silentSinceMs = Infinity } of stored) {
       const statement = readStoredAnnouncement(envelope)
       if (statement === undefined || peer === this.#init.overlay.peerId) continue
       const silentMs = Math.max(1, this.#now() - silentSinceMs)

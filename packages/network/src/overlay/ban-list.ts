@@ -1,4 +1,4 @@
-import { backoffMs } from '@instar/core'
+import { backoffMs, setNewest } from '@instar/core'
 import { banLimits } from './limits.js'
 
 export interface BannedPeer {
@@ -34,10 +34,7 @@ export class BanList {
     const count = before === undefined || before.untilMs + longestMs < nowMs ? 1 : before.count + 1
     const untilMs = nowMs + backoffMs({ retryMinMs: forMs, retryMaxMs: Math.min(longestMs, forMs * growthMax) }, count)
     const ban = { peer, reason, sinceMs: nowMs, untilMs: Math.max(untilMs, before?.untilMs ?? 0), count }
-    this.#bans.delete(peer)
-    const oldest = this.#bans.keys().next().value
-    if (this.#bans.size >= peersMax && oldest !== undefined) this.#bans.delete(oldest)
-    this.#bans.set(peer, ban)
+    setNewest(this.#bans, peer, ban, peersMax)
     return ban
   }
 

@@ -30,7 +30,9 @@ export function excessConnections(
   limits: Pick<typeof connectionLimits, 'openMax' | 'perPeerMax' | 'protectedMax'> = connectionLimits
 ): readonly ExcessConnection[] {
   const byAge = [...open].sort((a, b) => a.openedAtMs - b.openedAtMs)
-  const surplus = surplusOfPeers(byAge, limits.perPeerMax)
+  const ofPeers = [...Map.groupBy(byAge, each => each.peer).values()]
+  // A peer over its limit loses its oldest connections, because old connections may have died unnoticed.
+  const surplus = new Set(ofPeers.flatMap(all => all.slice(0, Math.max(0, all.length - limits.perPeerMax))))
   const excess: ExcessConnection[] = [...surplus].map(connection => ({ connection, reason: 'TooManyOfOnePeer' }))
   const left = byAge.filter(each => !surplus.has(each))
   const kept = protectedOf(left, limits.protectedMax)
@@ -45,14 +47,6 @@ export function excessConnections(
     if (connection !== undefined) excess.push({ connection, reason: 'TooManyConnections' })
   }
   return excess
-}
-
-/** Returns the oldest connections of each peer that is over its connection limit. Old connections may have died unnoticed. */
-function surplusOfPeers(byAge: readonly OpenConnection[], perPeerMax: number): ReadonlySet<OpenConnection> {
-  const surplus = new Set<OpenConnection>()
-  for (const ofPeer of Map.groupBy(byAge, each => each.peer).values())
-    for (const each of ofPeer.slice(0, Math.max(0, ofPeer.length - perPeerMax))) surplus.add(each)
-  return surplus
 }
 
 function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): ReadonlySet<OpenConnection> {

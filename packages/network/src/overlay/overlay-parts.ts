@@ -1,7 +1,7 @@
 import { defined } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import type { KnownPeer } from '../store/store.js'
+import type { Store } from '../store/store.js'
 import { ConnectionLimiter } from './connection-limiter.js'
 import { createNode, type Node, type NodeInit } from './libp2p-node.js'
 import type { connectionLimits, pingLimits, relayLimits } from './limits.js'
@@ -32,10 +32,7 @@ export interface OverlayInit {
   /** The pace of the pings that detect dead connections. `false` turns them off. */
   readonly pings?: typeof pingLimits | false
   /** Stores the addresses of known peers, so that they survive a restart. */
-  readonly store?: {
-    readKnownPeers(): Promise<readonly KnownPeer[]>
-    writeKnownPeers(peers: readonly KnownPeer[]): Promise<void>
-  }
+  readonly store?: Pick<Store, 'readKnownPeers' | 'writeKnownPeers'>
   readonly connections?: Partial<typeof connectionLimits>
   /** Counts refused connections and messages. Default: a new counter. */
   readonly refusals?: Refusals

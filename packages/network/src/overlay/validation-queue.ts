@@ -1,5 +1,10 @@
 import { gossipLimits } from './limits.js'
 
+type Limits = Pick<
+  typeof gossipLimits,
+  'judgingPerPeerMax' | 'judgingMax' | 'waitingPerPeerMax' | 'waitingBytesPerPeerMax'
+>
+
 interface Waiting {
   readonly bytes: number
   readonly begin: () => void
@@ -16,19 +21,11 @@ interface OfPeer {
  * sender's own messages. Each neighbour's queue is limited in length and in bytes.
  */
 export class ValidationQueue {
-  readonly #limits: Pick<
-    typeof gossipLimits,
-    'judgingPerPeerMax' | 'judgingMax' | 'waitingPerPeerMax' | 'waitingBytesPerPeerMax'
-  >
+  readonly #limits: Limits
   readonly #peers = new Map<string, OfPeer>()
   #running = 0
 
-  constructor(
-    limits: Pick<
-      typeof gossipLimits,
-      'judgingPerPeerMax' | 'judgingMax' | 'waitingPerPeerMax' | 'waitingBytesPerPeerMax'
-    > = gossipLimits
-  ) {
+  constructor(limits: Limits = gossipLimits) {
     this.#limits = limits
   }
 

@@ -5,14 +5,12 @@ import { AppendOnlyFile, onDisk, syncPath, replaceFile } from '@instar/disk'
 import { auditFileName, auditFiles, readAuditFile, type AuditFile } from './audit-files.js'
 import { encodeLine, noHash, type AuditEntry, type AuditHead } from './audit-line.js'
 import { Refusals } from './audit-refusals.js'
+import type { Store } from './store.js'
 
 export interface AuditLogInit {
   readonly directory: string
   /** Stores the number and hash of the newest line outside the log, so that the peer can detect a truncated log. */
-  readonly store: {
-    readAuditHead(): Promise<AuditHead | undefined>
-    writeAuditHead(head: AuditHead): Promise<void>
-  }
+  readonly store: Pick<Store, 'readAuditHead' | 'writeAuditHead'>
   readonly now: () => number
   /** When a file reaches this size, the log continues in a new one. Default 4 MiB. */
   readonly fileBytesMax?: number

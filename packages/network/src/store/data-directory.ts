@@ -98,10 +98,7 @@ async function lockedStore(paths: DataPaths): Promise<Store> {
     // If another process is writing to the database, files can disappear while this process reads them.
     const isInUse = isLocked(thrown) || (thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse')
     if (!isInUse) throw toDiskError(paths.store, thrown)
-    const owner = await readFile(pidPath(paths), 'utf8').then(
-      text => text.trim(),
-      () => ''
-    )
+    const owner = (await readFile(pidPath(paths), 'utf8').catch(() => '')).trim()
     const who = /^\d+$/.test(owner) ? `process ${owner}` : 'another process'
     throw new InstarError(
       'DataDirectoryInUse',

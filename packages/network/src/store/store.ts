@@ -1,4 +1,4 @@
-import { InstarError, sha256Hex } from '@instar/core'
+import { InstarError, sha256Hex, defined } from '@instar/core'
 import { onDisk } from '@instar/disk'
 import { type Change, ReopeningDatabase } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
@@ -45,12 +45,7 @@ export interface KnownPeer {
   readonly lastSeenMs: number
 }
 
-interface TrustedSet {
-  readonly documents: readonly string[]
-  readonly version: number
-  readonly chainId: string
-  readonly set: number
-}
+type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonly string[] }
 
 const trustedSetKey = 'set'
 const knownPeersKey = 'all'
@@ -137,18 +132,8 @@ export class Store {
       const peer = key.slice(prefix.length)
       const record = decodeRecord(peer, bytes)
       if (typeof record === 'string') continue
-      const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as Omit<
-        StoredAnnouncement,
-        'peer' | 'envelope'
-      >
-      read.push({
-        peer,
-        envelope: record.body,
-        version,
-        chainId,
-        receivedAtMs,
-        ...(silentSinceMs !== undefined && { silentSinceMs })
-      })
+      const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as unknown as StoredAnnouncement
+      read.push({ peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs }) })
     }
     return read
   }

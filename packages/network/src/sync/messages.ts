@@ -70,12 +70,6 @@ export interface Pull {
   readonly credential?: Credential
 }
 
-/** A request for the receiver's name, and for the output of its failures. */
-interface AskOutput {
-  readonly type: 'askOutput'
-  readonly credential: Credential
-}
-
 /** What a peer gives only to marked members and to authors. All others get neither field. */
 export interface Details {
   readonly name?: string | undefined
@@ -83,16 +77,18 @@ export interface Details {
   readonly shared?: SharedOutput | undefined
 }
 
-interface Output extends Details {
-  readonly type: 'output'
-}
-
 interface Documents {
   readonly type: 'documents'
   readonly documents: readonly Uint8Array[]
 }
 
-export type SyncMessage = Hello | Compare | Differences | Pull | Documents | AskOutput | Output
+export type SyncMessage =
+  | Hello
+  | Compare
+  | Differences
+  | Pull
+  | Documents
+  | Extract<z.infer<typeof headerSchema>, { type: 'askOutput' | 'output' }>
 
 const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
 const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
@@ -158,6 +154,7 @@ const headerSchema = z.discriminatedUnion('type', [
     disputed: stampsSchema
   }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
+  // A request for the receiver's name, and for the output of its failures.
   z.object({ type: z.literal('askOutput'), credential: credentialSchema }),
   z.object({
     type: z.literal('output'),
@@ -171,14 +168,8 @@ export function encodeMessage(message: SyncMessage): Uint8Array {
   switch (message.type) {
     case 'hello': {
       const { announcements, certificates, ...header } = message
-      return encodeContainer(
-        {
-          ...(toJson(header) as Record<string, Json>),
-          formats,
-          certificates: certificates.map(each => Buffer.from(each).toString('base64'))
-        },
-        announcements
-      )
+      const texts = certificates.map(each => Buffer.from(each).toString('base64'))
+      return encodeContainer({ ...toJson(header), formats, certificates: texts }, announcements)
     }
     case 'differences': {
       const { announcements, ...header } = message
@@ -188,7 +179,7 @@ export function encodeMessage(message: SyncMessage): Uint8Array {
     case 'pull':
     case 'askOutput':
     case 'output':
-      return encodeContainer(toJson(message) as Record<string, Json>, [])
+      return encodeContainer(toJson(message), [])
     case 'documents':
       return encodeContainer({ type: 'documents' }, message.documents)
   }
@@ -227,6 +218,6 @@ export function firstPage(documents: readonly Uint8Array[]): readonly Uint8Array
 }
 
 /** Converts a value that is pure JSON at run time, although its TypeScript type does not guarantee that. */
-function toJson(value: unknown): Json {
-  return JSON.parse(JSON.stringify(value)) as Json
+function toJson(value: object): Record<string, Json> {
+  return JSON.parse(JSON.stringify(value)) as Record<string, Json>
 }

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
+import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing, unlessCode } from '@instar/core'
 import {
   assertNotRootIn,
   dataPaths,
@@ -131,11 +131,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
 
 /** Opens the peer that the restore replaces. Undefined if there is none, or if it is damaged, which is a usual reason for a restore. */
 async function maybeLock({ root, identityKey }: DataPaths): Promise<DataDirectory | undefined> {
-  if (!existsSync(identityKey)) return undefined
-  return openDataDirectory(root).catch((thrown: unknown) => {
-    if (thrown instanceof InstarError && thrown.code === 'DataDirectoryDamaged') return undefined
-    throw thrown
-  })
+  return existsSync(identityKey) ? openDataDirectory(root).catch(unlessCode('DataDirectoryDamaged')) : undefined
 }
 
 async function indexOf({ root }: DataPaths, file: string): Promise<BackupIndex> {
@@ -160,9 +156,8 @@ async function assertSamePeer(
 }
 
 async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
-  return maybeParseJson((await readFile(path, 'utf8').catch(unlessMissing)) ?? '') as
-    | Record<string, unknown>
-    | undefined
+  const text = await readFile(path, 'utf8').catch(unlessMissing)
+  return maybeParseJson(text ?? '') as Record<string, unknown> | undefined
 }
 
 async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, init: RestoreBackupInit): Promise<void> {
@@ -213,29 +208,25 @@ async function keepWithdrawals(present: DataPaths, unpacked: DataPaths): Promise
 }
 
 const replaced = [
-  ...([
-    'stateBinding',
-    'state',
-    'httpKeys',
-    'journal',
-    'bundles',
-    'genesis',
-    'launcher',
-    'release',
-    'history'
-  ] as const),
-  ...([
-    'databases',
-    'serviceConfig',
-    'ports',
-    'memberAddresses',
-    'config',
-    'sandboxed',
-    'audit',
-    'store',
-    'identityKey'
-  ] as const)
-]
+  'stateBinding',
+  'state',
+  'httpKeys',
+  'journal',
+  'bundles',
+  'genesis',
+  'launcher',
+  'release',
+  'history',
+  'databases',
+  'serviceConfig',
+  'ports',
+  'memberAddresses',
+  'config',
+  'sandboxed',
+  'audit',
+  'store',
+  'identityKey'
+] as const
 
 /** Returns the folder with the old files, if there were any. */
 async function replaceFiles(

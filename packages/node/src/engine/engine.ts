@@ -48,7 +48,6 @@ const journalRetryMsDefault = 2000
  */
 export class Engine {
   readonly #init: EngineInit
-  readonly #journalRetryMs: number
   #state: PeerState
   #routes: Routes | undefined
   #problem: string | undefined
@@ -60,7 +59,6 @@ export class Engine {
   /** `input` throws InvariantViolation if an event contradicts the core's state. The process must restart after this error. */
   constructor(init: EngineInit) {
     this.#init = init
-    this.#journalRetryMs = init.journalRetryMs ?? journalRetryMsDefault
     this.#state = createPeerState(init.config)
   }
 
@@ -171,7 +169,7 @@ export class Engine {
         this.#failing = nextFailure()
         reject(notStored(thrown))
         this.#init.onChange()
-        await new Promise(resolve => setTimeout(resolve, this.#journalRetryMs).unref())
+        await new Promise(resolve => setTimeout(resolve, this.#init.journalRetryMs ?? journalRetryMsDefault).unref())
       }
     }
     for (const entry of entries) logEntry(this.#init.log, entry)

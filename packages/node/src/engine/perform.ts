@@ -259,12 +259,6 @@ export class Performer {
     this.#sandbox.decide(await readFile(await this.#init.bundles.modulePath(code), 'utf8'), inputs)
 }
 
-/** Returns the version whose transform failed, if the error specifies it. */
-function stepOf({ detail }: InstarError): { readonly step?: number } {
-  const { step } = detail
-  return typeof step === 'number' ? { step } : {}
-}
-
 /**
  * Errors that are not the new version's fault, so this peer does not warn other peers. Some errors go away by themselves: damaged bundles
  * are fetched again, and disk space may free up. This peer's operator must fix the rest.
@@ -293,6 +287,7 @@ function failureOf(error: InstarError, machineProblem: string | undefined) {
     transient: transient.has(code),
     ...(code === 'DatabaseFailed' && { databaseFailed: true, restoreFailed: detail['restoreFailed'] === true }),
     needsConfig: code === 'ConfigNeeded',
-    ...stepOf(error)
+    // `step` is the version whose transform failed.
+    ...(typeof detail['step'] === 'number' && { step: detail['step'] })
   }
 }

@@ -20,11 +20,8 @@ export async function readStoredStops({ journal, config }: DataPaths): Promise<S
   const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
     | { policy?: unknown }
     | undefined
-  const { hold, highestVersion, keepOut, ask, channel } = stopsSchema.safeParse(file?.policy).data ?? {}
-  return {
-    journal: toEntries(intactRecords(bytes), () => undefined),
-    policy: defined({ hold, highestVersion, keepOut, ask, channel })
-  }
+  const policy = defined(stopsSchema.safeParse(file?.policy).data ?? {})
+  return { journal: toEntries(intactRecords(bytes), () => undefined), policy }
 }
 
 function intactRecords(bytes: Uint8Array): Parameters<typeof toEntries>[0] {

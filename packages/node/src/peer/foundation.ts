@@ -29,16 +29,9 @@ export interface PartsInit extends FoundSandbox {
 }
 
 /** The parts of a peer that all other parts need. */
-export interface Foundation extends PartsInit {
-  readonly serviceConfig: ConfigFile
-  readonly events: PeerEvents
-  readonly refusals: Refusals
-  readonly overlay: Overlay
-  readonly engine: Engine
-  readonly input: (fact: Fact) => void
-}
+export type Foundation = Readonly<Awaited<ReturnType<typeof createFoundation>>>
 
-export async function createFoundation(init: PartsInit): Promise<Foundation> {
+export async function createFoundation(init: PartsInit) {
   const { config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
   const serviceConfig = await ConfigFile.open(directory.paths.serviceConfig)
@@ -83,7 +76,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     ...defined({ faults })
   })
   for (const event of ['moved', 'unreachable'] as const) overlay.on(event, () => events.emit('statusChanged'))
-  return { ...init, serviceConfig, events, refusals, overlay, engine, input: fact => engine.input(fact) }
+  return { ...init, serviceConfig, events, refusals, overlay, engine, input: (fact: Fact) => engine.input(fact) }
 }
 
 /** Selects the journal entries that also go to the audit log: changes of the operator's policy. */

@@ -1,13 +1,4 @@
-import {
-  defined,
-  floorOf,
-  isAdmittedPeer,
-  type CodeRef,
-  type HostPlan,
-  invariant,
-  bundlesOfVersion,
-  toReason
-} from '@instar/core'
+import { defined, floorOf, isAdmittedPeer, type CodeRef, type HostPlan, bundlesOfVersion, toReason } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import { StateTables, type Driver, type ServiceExit, HealthWatch, LoadWatch } from '@instar/driver'
 import { Access, MemberWatch, refuseUndeclared, Rpc, TimerRunner, type HelloFilter } from '@instar/gateway'
@@ -37,16 +28,16 @@ export type ObjectParts = ReturnType<typeof createObjectParts>
 
 /** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
 export function createObjectParts(foundation: Foundation, network: NetworkParts) {
-  const hostParts = createHostParts(foundation, network)
+  // `Rpc` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
+  const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
   const callParts = createCallParts(foundation, network, hostParts)
   const effectParts = createEffectParts(foundation, network, hostParts)
-  const { outgoing: _connected, ...shared } = hostParts
-  return { ...shared, ...callParts, ...effectParts }
+  return { ...hostParts, ...callParts, ...effectParts }
 }
 
 type HostParts = ReturnType<typeof createHostParts>
 
-function createHostParts(foundation: Foundation, { run, trust, admission }: NetworkParts) {
+function createHostParts(foundation: Foundation, { run, trust, admission }: NetworkParts, outgoing: Rpc['call']) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
   const { network } = config
@@ -95,7 +86,6 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     input({ fact: 'hostExited', plan: plan.plan, cause: toReason('hostEnded', cause, process), ...blame })
   }
   const shared = { scratch, onExit, dataProblem: () => dataWatch.problem() }
-  const outgoing = new OutgoingCalls()
   const members = watchMembers(foundation, admission, () => {
     host.membersChanged()
     memberCalls.membersChanged()
@@ -110,7 +100,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     peer: engine.state.config.peer,
     members: () => members.current(),
     config: () => serviceConfig.values,
-    outgoing: call => outgoing.send(call),
+    outgoing,
     log,
     now: monoMs,
     isCommitted: revision => floorOf(engine.state) === engine.state.running && revision <= engine.state.running,
@@ -176,7 +166,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 
   return {
     ...{ bundles, exchange, stateTables, stateSize, scratch, dataWatch, exceptions },
-    ...{ health, faultRecord, outgoing, host, hostStats, spentHost, memberCalls, connectMembers, ...drivers }
+    ...{ health, faultRecord, host, hostStats, spentHost, memberCalls, connectMembers, ...drivers }
   }
 }
 
@@ -211,11 +201,7 @@ function createExchange(
 }
 
 // Call handling
-function createCallParts(
-  foundation: Foundation,
-  parts: NetworkParts,
-  { host, hostStats, driver, outgoing }: HostParts
-) {
+function createCallParts(foundation: Foundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
   const { trust, admission, credentials, histories, pullInBackground, run } = parts
   const { network } = config
@@ -264,7 +250,6 @@ function createCallParts(
     now: monoMs,
     log
   })
-  outgoing.connect(rpc)
   events.on('certificateChanged', () => rpc.sendHello())
   // A client may have connected before its token was known here.
   trust.onChange(({ role }) => {
@@ -332,21 +317,4 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   events.on('effect', effect => performer.perform(effect))
 
   return { garbage, stateRehearsals, performer }
-}
-
-/**
- * Forwards the service's outgoing calls from the host process to `Rpc`. The dependency is unavoidably circular: `Rpc` passes incoming calls
- * to the host, so it has to be created after the host.
- */
-class OutgoingCalls {
-  #rpc: Pick<Rpc, 'call'> | undefined
-
-  connect(rpc: Pick<Rpc, 'call'>): void {
-    this.#rpc = rpc
-  }
-
-  send(call: Parameters<Rpc['call']>[0]): Promise<Uint8Array> {
-    invariant(this.#rpc !== undefined, 'outgoing calls are connected before a host starts')
-    return this.#rpc.call(call)
-  }
 }

@@ -26,6 +26,7 @@ import { Journal } from '../storage/journal.js'
 import { coreConfig } from './facts.js'
 import { openLog } from '../operator/control/log.js'
 import { settleConfig } from '../operator/settings/options.js'
+import type { PartsInit } from './foundation.js'
 
 /** A preview of what a restore would change, for the operator to confirm. */
 export interface RestoreOffer {
@@ -106,12 +107,8 @@ export async function restorePeer(
   )
 }
 
-interface SettledInit {
+interface SettledInit extends Pick<PartsInit, 'config' | 'seed' | 'directory' | 'journal'> {
   readonly peer: string
-  readonly config: Awaited<ReturnType<typeof settleConfig>>
-  readonly seed: Awaited<ReturnType<typeof readGenesisSeed>>
-  readonly directory: DataDirectory
-  readonly journal: Journal
   readonly tables: TableVerifier
   readonly nowMs: number
 }

@@ -4,7 +4,7 @@ import type { DataDirectory } from '@instar/network/store'
 import { trustedUpgrades } from '@instar/signer'
 import type { Logger } from 'pino'
 import { toEntries } from '../engine/engine.js'
-import type { SettledConfiguration } from '../operator/settings/options.js'
+import type { PeerConfiguration } from '../operator/settings/options.js'
 import type { Journal } from '../storage/journal.js'
 
 /**
@@ -13,7 +13,7 @@ import type { Journal } from '../storage/journal.js'
  * @throws InstarError BadInput
  */
 export async function assertSameClass(
-  { network, askedClass }: SettledConfiguration,
+  { network, askedClass }: PeerConfiguration,
   { store, audit, paths }: DataDirectory,
   journal: Journal,
   log: Logger

@@ -64,13 +64,17 @@ const youngMs = 3_600_000
  */
 export class Cleaner {
   readonly #init: CleanerInit
-  readonly #unneededSince: UnneededRecord
+  /**
+   * This file stores the time at which each bundle became unused, so that a restart does not reset the retention period. Losing it only
+   * delays the removal of bundles.
+   */
+  readonly #unneededFile: string
   #neededAgain = new Set<string>()
   #waiting: Array<(cleaning: Cleaning) => void> = []
 
   constructor(init: CleanerInit) {
     this.#init = init
-    this.#unneededSince = new UnneededRecord(join(init.paths.bundles, '.unneeded'))
+    this.#unneededFile = join(init.paths.bundles, '.unneeded')
   }
 
   /**
@@ -121,7 +125,7 @@ export class Cleaner {
     const { bundles, wallMs } = this.#init
     if (toKeep === 'all') return []
     const needed = new Set(toKeep)
-    const known = await this.#unneededSince.read()
+    const known = await this.#unneededSince()
     const found: LeftOver[] = []
     for (const bundle of await bundles.onDisk()) {
       if (needed.has(bundle)) continue
@@ -194,7 +198,7 @@ export class Cleaner {
   async #cleanNow(keep: Keep): Promise<Cleaning> {
     this.#neededAgain = new Set()
     const found = await this.preview(keep)
-    await this.#unneededSince.remember(found.later, this.#init.wallMs())
+    await this.#rememberUnneeded(found.later, this.#init.wallMs())
     const removed: LeftOver[] = []
     const failed: Array<Cleaning['failed'][number]> = []
     const ofState = await this.#removeStates(keep)
@@ -208,6 +212,18 @@ export class Cleaner {
       this.#init.log.info({ bytes, removed: removed.map(each => `${each.kind} ${each.name}`) }, 'removed unused data')
     }
     return { removed, later: found.later, failed }
+  }
+
+  async #unneededSince(): Promise<ReadonlyMap<string, number>> {
+    const parsed = maybeParseJson(await readFile(this.#unneededFile, 'utf8').catch(() => '[]'))
+    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isEntry) : [])
+  }
+
+  /** Adds newly unused bundles to the file, and drops bundles that are needed again. */
+  async #rememberUnneeded(found: readonly Found[], nowMs: number): Promise<void> {
+    const known = await this.#unneededSince()
+    const entries = found.filter(({ kind }) => kind === 'bundle').map(({ name }) => [name, known.get(name) ?? nowMs])
+    await replaceFile(this.#unneededFile, JSON.stringify(entries), 0o600)
   }
 }
 
@@ -237,33 +253,6 @@ async function lastWrittenMs(path: string, depth = 2): Promise<number> {
 export async function pathsIn(folder: string, isWanted: (name: string) => boolean): Promise<readonly string[]> {
   const names = (await readdir(folder).catch(unlessMissing)) ?? []
   return names.filter(isWanted).map(name => join(folder, name))
-}
-
-/**
- * Stores the time at which each bundle became unused, so that a restart does not reset the retention period. Losing this file only delays
- * the removal of bundles.
- */
-class UnneededRecord {
-  readonly #path: string
-
-  constructor(path: string) {
-    this.#path = path
-  }
-
-  async read(): Promise<ReadonlyMap<string, number>> {
-    const text = await readFile(this.#path, 'utf8').catch(() => '[]')
-    const parsed = maybeParseJson(text)
-    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isEntry) : [])
-  }
-
-  /** Adds newly unused bundles to the record, and drops bundles that are needed again. */
-  async remember(found: ReadonlyArray<{ readonly kind: string; readonly name: string }>, nowMs: number): Promise<void> {
-    const known = await this.read()
-    const entries = found.flatMap(({ kind, name }) =>
-      kind === 'bundle' ? [[name, known.get(name) ?? nowMs] as const] : []
-    )
-    await replaceFile(this.#path, new TextEncoder().encode(JSON.stringify(entries)), 0o600)
-  }
 }
 
 function isEntry(value: unknown): value is [string, number] {

@@ -4,34 +4,22 @@ import { BundleStore, openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { BundleUpload } from '../operator/control/bundle-upload.js'
-import type {
-  BundleState,
-  CarriedAnnouncement,
-  DocumentVerdict,
-  Submission,
-  TrustDocuments
-} from '../operator/schema/control-types.js'
 import { submitAnnouncements } from '../operator/control/carried-announcements.js'
 import { wallMs } from '../clock.js'
 import { settleConfig } from '../operator/settings/options.js'
 import { submitAll, trustDocumentsOf } from '../operator/control/trust-documents.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { StoredAnnouncements } from './stored-announcements.js'
+import type { PeerControl } from '../operator/control/peer-control.js'
 
 /**
  * The peer to export from or import into: either a running peer, reached through its control API, or a stopped peer
  * ({@link openStoppedPeer}). Imported data is always verified as if a neighbour had sent it (R19).
  */
-export interface CarriedPeer {
-  readonly network: string
-  trustDocuments(): Promise<TrustDocuments>
-  submit(submission: Submission): Promise<readonly DocumentVerdict[]>
-  announcements(): Promise<readonly CarriedAnnouncement[]>
-  hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]>
-  bundle(id: string): Promise<BundleState>
-  putManifest(id: string, manifest: Uint8Array): Promise<BundleState>
-  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState>
-}
+export type CarriedPeer = Pick<
+  PeerControl,
+  'trustDocuments' | 'submit' | 'announcements' | 'hear' | 'bundle' | 'putManifest' | 'putFile'
+> & { readonly network: string }
 
 /**
  * Opens the trust documents and bundles of a stopped peer.

@@ -1,6 +1,6 @@
 import { ignore, isNewer, type Admission, type Announcement, type Verdict } from '@instar/core'
 import { countsAt, type Announcer, openAnnouncement, readStoredAnnouncement, toSilentSinceMs } from '@instar/network'
-import type { Store, StoredAnnouncement } from '@instar/network/store'
+import type { Store } from '@instar/network/store'
 import type { CarriedAnnouncement } from '../operator/schema/control-types.js'
 import { announcementsToCarry } from '../operator/control/carried-announcements.js'
 
@@ -34,9 +34,9 @@ export class StoredAnnouncements {
       const admission = judge(statement)
       // A stopped peer cannot say that another one is live now.
       const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
-      return countsAt(admission, nowMs) ? [{ statement, silentMs, envelope, receivedAtMs, admission }] : []
+      return countsAt(admission, nowMs) ? [{ envelope, silentMs }] : []
     })
-    return announcementsToCarry({ own: undefined, passedOn: passedOn.sort((a, b) => a.silentMs - b.silentMs) })
+    return announcementsToCarry(passedOn.sort((a, b) => a.silentMs - b.silentMs))
   }
 
   async submit(envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
@@ -46,7 +46,8 @@ export class StoredAnnouncements {
     const statement = opened.value
     const { peer, running } = statement
     if (peer === self) return ignore('Own', 'it is about this peer itself')
-    const before = await lastOf(store, peer)
+    const stored = (await store.readAnnouncements()).find(each => each.peer === peer)
+    const before = stored && readStoredAnnouncement(stored.envelope)
     if (before !== undefined && !isNewer(statement, before))
       return ignore('Known', 'the same or a newer announcement of this peer is stored already')
     const nowMs = now()
@@ -62,9 +63,4 @@ export class StoredAnnouncements {
     })
     return opened
   }
-}
-
-async function lastOf(store: StoredAnnouncementsInit['store'], peer: string): Promise<Announcement | undefined> {
-  const stored: StoredAnnouncement | undefined = (await store.readAnnouncements()).find(each => each.peer === peer)
-  return stored === undefined ? undefined : readStoredAnnouncement(stored.envelope)
 }

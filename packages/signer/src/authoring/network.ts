@@ -44,16 +44,7 @@ export interface NetworkInit {
 export interface CreatedNetwork {
   readonly network: string
   /** The trust documents, in the order in which peers accept them. */
-  readonly documents: {
-    readonly root: Uint8Array
-    readonly targets: Uint8Array
-    /** The first halt document. It is empty, but required because every snapshot must list a halt document. */
-    readonly halt: Uint8Array
-    /** The first admission document. Every snapshot must list one. */
-    readonly admission: Uint8Array
-    readonly snapshot: Uint8Array
-    readonly timestamp: Uint8Array
-  }
+  readonly documents: Readonly<Record<MetadataRole, Uint8Array>>
   /** The descriptor of version 1, as canonical JSON. Peers accept it only after the trust documents. */
   readonly descriptor: Uint8Array
 }
@@ -79,6 +70,7 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const documents = {
     root: await sign('root', rootSigned),
     targets: await sign('targets', targetsBody(1, [genesis], expires(defaultExpiry.targetsMs), delegationsJson(roles))),
+    // Every snapshot must list a halt document and an admission document, even if they are empty.
     halt: await sign('halt', delegatedBody('halt', 1, [], expires(defaultExpiry.haltMs))),
     admission: await sign('admission', withMarked(admission, init.marked ?? [])),
     snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(defaultExpiry.snapshotMs))),

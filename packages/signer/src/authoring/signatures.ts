@@ -1,5 +1,5 @@
 import { verifies } from '../metadata/public-key.js'
-import { isDelegated, type MetadataRole, type Signature } from '../metadata/document.js'
+import { isDelegated, type Signature } from '../metadata/document.js'
 import type { Delegator } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'
 import { delegatorOf } from '../trust/settle.js'
@@ -24,8 +24,8 @@ export interface Quorum {
  */
 export function quorumsOf(proposal: Proposal, trusted: TrustState): readonly Quorum[] {
   const body = bodyOf(proposal)
-  return delegatorsOf(proposal, trusted).map(({ by, delegator, role }) => {
-    const { keyIds = [], threshold = Infinity } = delegator.roles[role] ?? {}
+  return delegatorsOf(proposal, trusted).map(({ by, delegator }) => {
+    const { keyIds = [], threshold = Infinity } = delegator.roles[roleOf(proposal)] ?? {}
     const signed = proposal.signatures.filter(({ keyId, sig }) => {
       const key = keyIds.includes(keyId) ? delegator.keys.get(keyId) : undefined
       return key !== undefined && verifies(key, body, sig)
@@ -34,21 +34,13 @@ export function quorumsOf(proposal: Proposal, trusted: TrustState): readonly Quo
   })
 }
 
-interface NamedDelegator {
-  readonly by: string
-  readonly delegator: Delegator
-  readonly role: MetadataRole
-}
-
-function delegatorsOf(proposal: Proposal, trusted: TrustState): readonly NamedDelegator[] {
+function delegatorsOf(proposal: Proposal, trusted: TrustState): Array<{ by: string; delegator: Delegator }> {
   const role = roleOf(proposal)
   const newest = delegatorOf(trusted, role)
   if (newest === undefined) return []
   const by = isDelegated(role) ? 'targets' : 'root'
-  const before = { by: `${by} ${newest.version}`, delegator: newest.model, role }
-  return role === 'root'
-    ? [before, { by: `root ${newest.version + 1}`, delegator: readNext(proposal), role }]
-    : [before]
+  const before = { by: `${by} ${newest.version}`, delegator: newest.model }
+  return role === 'root' ? [before, { by: `root ${newest.version + 1}`, delegator: readNext(proposal) }] : [before]
 }
 
 /** Reads the keys in a proposed root. These keys must sign the new root too. */

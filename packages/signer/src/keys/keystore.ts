@@ -2,10 +2,11 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createPrivateKey } from 'node:crypto'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { writeFileSynced } from '@instar/disk'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { commandTimeoutMs } from './command-signer.js'
 import { commandPart, encodeKeyFile, labelOf, readKeyFile, type PrivatePart, type StoredKey } from './key-file.js'
-import { assertPrivate, makePrivateDirectory, writePrivateFile } from './private-file.js'
+import { assertPrivate, makePrivateDirectory } from './private-file.js'
 import type { PublicKey } from '../metadata/public-key.js'
 import { createKdf, deriveKey, sealKey } from './sealed-key.js'
 import { createKeyPair, type KeyPair, type Signer } from './signer.js'
@@ -116,7 +117,7 @@ async function createSeal(protection: NewProtection): Promise<(role: MetadataRol
 async function writeKey(directory: string, role: MetadataRole, key: PublicKey, part: PrivatePart): Promise<string> {
   const file = join(directory, `${role}-${key.keyId.slice(0, 8)}${suffix}`)
   try {
-    await writePrivateFile(file, encodeKeyFile(role, key, part))
+    await writeFileSynced(file, encodeKeyFile(role, key, part), 'wx')
   } catch (cause) {
     if (errorCodeOf(cause) !== 'EEXIST') throw cause
     throw new InstarError('BadInput', `${file} is there already: keys are never replaced.`, { detail: { path: file } })

@@ -1,6 +1,5 @@
 import { chmod, mkdir, stat } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
-import { writeFileSynced } from '@instar/disk'
 
 /** The permission bits of group and others. A private file has none of them. */
 const othersMask = 0o077
@@ -22,9 +21,4 @@ export async function makePrivateDirectory(path: string): Promise<void> {
   // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
   if (made === undefined) await assertPrivate(path)
   else await chmod(path, 0o700)
-}
-
-/** Writes a new file (mode 0600) and syncs it to disk. Never replaces a file. */
-export async function writePrivateFile(path: string, text: string): Promise<void> {
-  await writeFileSynced(path, text, 'wx')
 }

@@ -10,13 +10,7 @@ import {
 } from '@instar/core'
 import { field, type JsonObject } from '../metadata/canonical.js'
 import { descriptorMismatch } from './reading.js'
-import type { HeldDescriptor, TrustState } from './state.js'
-
-export interface JudgedDescriptor {
-  readonly state: TrustState
-  readonly version: number
-  readonly hash: string
-}
+import type { HeldDescriptor, TrustState, Judged } from './state.js'
 
 /**
  * Decides whether to trust an upgrade's descriptor, which has no signature of its own. Three conditions must hold (§6):
@@ -24,7 +18,7 @@ export interface JudgedDescriptor {
  * - Verified targets documents also list all lower versions.
  * - The descriptor links to the previous version.
  */
-export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<JudgedDescriptor> {
+export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
   const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept') return judgeUnreadable(state, bytes, shape) ?? parsed
   const { network, version, previous, runtime, outlineOf } = parsed.value
@@ -39,7 +33,8 @@ export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: Jso
   const flaw = descriptorMismatch(state, named, held)
   if (flaw !== undefined)
     return ignore(flaw, `the descriptor does not match the entry for version ${version} in the targets`)
-  return accept({ state: keepDescriptor(state, held), version, hash: held.hash })
+  const info = { role: 'descriptor', version, hash: held.hash, as: 'trusted', expired: false } as const
+  return accept({ info, next: keepDescriptor(state, held) })
 }
 
 /** A newer release can write descriptors that this release cannot read. They can also arrive before their targets document (§16). */

@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { HaltOrder } from '../metadata/halt.js'
 import { sameAdmission } from './admission.js'
 import { haltsOf } from './halts.js'
 import { freshUntilMs, trustedUpgrades } from './reading.js'
@@ -49,13 +48,7 @@ function resumeFacts(before: TrustState, after: TrustState): readonly TrustFact[
   )
 }
 
-interface ChangedHalt {
-  readonly version: number
-  readonly was: HaltOrder | undefined
-  readonly order: HaltOrder | undefined
-}
-
-function changedHalts(before: TrustState, after: TrustState): readonly ChangedHalt[] {
+function changedHalts(before: TrustState, after: TrustState) {
   if (before.halt === undefined && after.halt === undefined) return []
   const [known, now] = [haltsOf(before), haltsOf(after)]
   return [...new Set([...known.keys(), ...now.keys()])]

@@ -90,21 +90,15 @@ export function judgeAgain<Model>(
   role: MetadataRole,
   delegator: Delegator | undefined
 ): { readonly verified: readonly Held<Model>[]; readonly lapsed: readonly Held<Model>[] } {
-  const judged = documents.map(each => ({
-    each,
-    verified: delegator === undefined ? [] : verifyAgain(each, role, delegator)
-  }))
-  return {
-    verified: judged.flatMap(({ verified }) => verified),
-    lapsed: judged.flatMap(({ each, verified }) => (verified.length === 0 ? [each] : []))
+  const verified: Held<Model>[] = []
+  const lapsed: Held<Model>[] = []
+  for (const held of documents) {
+    // A document keeps only the signatures that are still valid. It lapses if they do not meet the threshold.
+    const valid = delegator && verifyThreshold(held, role, delegator)
+    if (valid?.verdict !== 'accept') lapsed.push(held)
+    else verified.push(valid.value.length === held.signatures.length ? held : hold(held, valid.value, held.model))
   }
-}
-
-/** Returns `[document]` with only the signatures that are still valid, or `[]` if those signatures do not meet the threshold. */
-function verifyAgain<Model>(held: Held<Model>, role: MetadataRole, delegator: Delegator): readonly Held<Model>[] {
-  const verified = verifyThreshold(held, role, delegator)
-  if (verified.verdict !== 'accept') return []
-  return verified.value.length === held.signatures.length ? [held] : [hold(held, verified.value, held.model)]
+  return { verified, lapsed }
 }
 
 /**

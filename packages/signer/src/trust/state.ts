@@ -139,6 +139,12 @@ export interface DocumentInfo {
   readonly expired: boolean
 }
 
+/** An accepted document, and the state that contains it. */
+export interface Judged {
+  readonly info: DocumentInfo
+  readonly next: TrustState
+}
+
 const noUpgrades: NamedUpgrades = Object.freeze({ run: [], forks: [], decisions: new Map() })
 
 /**

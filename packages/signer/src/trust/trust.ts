@@ -1,5 +1,5 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { field, hashOf, type JsonObject } from '../metadata/canonical.js'
+import { field, hashOf } from '../metadata/canonical.js'
 import { canonicalise, documentBytesMax, parseEnvelope, parseShape, type Document } from '../metadata/document.js'
 import { claimedSignatures } from '../metadata/threshold.js'
 import { judgeDescriptor } from './descriptors.js'
@@ -7,7 +7,7 @@ import { factsBetween } from './facts.js'
 import { judgeRegister } from './registers.js'
 import { judgeRoot } from './root-chain.js'
 import { delegatorOf, evidenceOf, heldDocuments } from './settle.js'
-import type { DocumentInfo, TrustFact, TrustState } from './state.js'
+import type { DocumentInfo, TrustFact, TrustState, Judged } from './state.js'
 
 /** The verdict on one document, and the trust state after it. */
 export interface TrustResult {
@@ -35,16 +35,11 @@ export function trust(state: TrustState, document: Uint8Array, nowMs: number): T
   return { verdict: accept(info), state: next, facts: factsBetween(state, next) }
 }
 
-interface Judged {
-  readonly info: DocumentInfo
-  readonly next: TrustState
-}
-
 function judge(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Judged> {
   if (isHeld(state, bytes)) return ignore('Known', 'this document is here already')
   const shape = parseShape(bytes)
   if (shape.verdict !== 'accept') return shape
-  if (field(shape.value, 'signed') === undefined) return judgeAsDescriptor(state, bytes, shape.value)
+  if (field(shape.value, 'signed') === undefined) return judgeDescriptor(state, bytes, shape.value)
   const envelope = parseEnvelope(shape.value, bytes.byteLength)
   if (envelope.verdict !== 'accept') return envelope
   const { role } = envelope.value
@@ -68,13 +63,6 @@ function isHeld(state: TrustState, bytes: Uint8Array): boolean {
   if (bytes.byteLength > documentBytesMax.targets) return false
   const hash = hashOf(bytes)
   return state.descriptors.has(hash) || [...state.roots, ...heldDocuments(state)].some(each => each.hash === hash)
-}
-
-function judgeAsDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
-  const judged = judgeDescriptor(state, bytes, shape)
-  if (judged.verdict !== 'accept') return judged
-  const { version, hash, state: next } = judged.value
-  return accept({ info: { role: 'descriptor', version, hash, as: 'trusted', expired: false }, next })
 }
 
 function infoOf(next: TrustState, document: Document, nowMs: number): DocumentInfo {

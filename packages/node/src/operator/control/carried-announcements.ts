@@ -1,5 +1,4 @@
 import type { Announcement, Verdict } from '@instar/core'
-import type { Announcements } from '@instar/network'
 import type { CarriedAnnouncement, DocumentVerdict } from '../schema/control-types.js'
 import { toDocumentVerdict } from './trust-documents.js'
 
@@ -10,13 +9,10 @@ import { toDocumentVerdict } from './trust-documents.js'
 export const carriedAnnouncementsMax = 1000
 
 /** Selects the announcements to export: first this peer's own, then the announcements that it would relay to neighbours. */
-export function announcementsToCarry({
-  own,
-  passedOn
-}: {
-  readonly own: Uint8Array | undefined
-  readonly passedOn: ReturnType<Announcements['passedOn']>
-}): readonly CarriedAnnouncement[] {
+export function announcementsToCarry(
+  passedOn: ReadonlyArray<{ readonly envelope: Uint8Array; readonly silentMs: number }>,
+  own?: Uint8Array
+): readonly CarriedAnnouncement[] {
   const others = passedOn.map(({ envelope, silentMs }) => ({ envelope, ageMs: silentMs }))
   return [...(own === undefined ? [] : [{ envelope: own, ageMs: 0 }]), ...others].slice(0, carriedAnnouncementsMax)
 }

@@ -76,22 +76,18 @@ async function report(
   return {
     dryRun,
     removed: removed.map(why),
-    later: later.map(each => toLater(each, state)),
+    later: later.map(each => toLater(why(each), each.fromMs)),
     failed: failed.map(each => ({ ...why(each), because: each.cause })),
     kept: [...(await keptBundles(init, stays, going)), ...(await keptStates(init, going)), ...(await keptFiles(init))]
   }
 }
 
-function toLater(
-  { kind, name, bytes, fromMs = 0 }: LeftOver,
-  state: Readonly<PeerState>
-): GarbageReport['later'][number] {
+function toLater(garbage: Garbage, fromMs = 0): GarbageReport['later'][number] {
   const young =
-    kind === 'bundle'
+    garbage.kind === 'bundle'
       ? 'but it arrived less than an hour ago, and a version that is being published may need it'
       : 'but it was written less than an hour ago'
-  const from = new Date(fromMs).toISOString()
-  return { kind, name, bytes, because: `${whyUnneeded(state, { kind, name, bytes })}, ${young}`, from }
+  return { ...garbage, because: `${garbage.because}, ${young}`, from: new Date(fromMs).toISOString() }
 }
 
 function whyUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }: LeftOver): string {

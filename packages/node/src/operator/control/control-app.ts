@@ -68,7 +68,7 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
   })
   app.setNotFoundHandler((request, reply) => {
     const message = `${request.method} ${request.url} is not part of this API; GET /openapi.json describes it.`
-    const { status, body } = answer(404, 'BadInput', message, {})
+    const { status, body } = answer(404, 'BadInput', message)
     return reply.status(status).send(body)
   })
   return app
@@ -79,7 +79,7 @@ async function refuseLargeBody({ raw }: FastifyRequest): Promise<ErrorAnswer> {
   // If the sender has disconnected, it needs no answer.
   await finished(raw.resume()).catch(() => undefined)
   const message = `The request is too large: its body can have at most ${bodyBytesMax} bytes, and the arguments of a call at most ${messageBytesMax}.`
-  return answer(413, 'BadInput', message, {})
+  return answer(413, 'BadInput', message)
 }
 
 function register(

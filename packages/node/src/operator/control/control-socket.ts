@@ -36,16 +36,10 @@ export async function prepareControlSocket(dataDirectory: string): Promise<strin
 /** Removes the socket, and any file that records the socket's location. */
 export async function removeControlSocket(dataDirectory: string): Promise<void> {
   const path = await findControlSocket(dataDirectory)
-  if (await isSocket(path)) await rm(path, { force: true })
+  // If the file does not exist or cannot be read, there is nothing to remove.
+  const found = await lstat(path).catch(() => undefined)
+  if (found?.isSocket() === true) await rm(path, { force: true })
   if (dirname(path) === resolve(dataDirectory)) return
   await rm(join(dataDirectory, addressName), { force: true })
   await rm(dirname(path), { recursive: true, force: true })
-}
-
-async function isSocket(path: string): Promise<boolean> {
-  // If the file does not exist or cannot be read, there is nothing to remove.
-  return lstat(path).then(
-    found => found.isSocket(),
-    () => false
-  )
 }

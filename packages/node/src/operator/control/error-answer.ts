@@ -60,11 +60,11 @@ export function toErrorAnswer(thrown: unknown): ErrorAnswer {
   }
   if (thrown instanceof CallError) return answer(callStatus[thrown.code], thrown.code, thrown.message, thrown.detail)
   const status = refusalStatus(thrown)
-  if (status !== undefined) return answer(status, 'BadInput', sentence(messageOf(thrown)), {})
-  return answer(500, 'Internal', `The peer failed unexpectedly: ${messageOf(thrown)}`, {})
+  if (status !== undefined) return answer(status, 'BadInput', sentence(messageOf(thrown)))
+  return answer(500, 'Internal', `The peer failed unexpectedly: ${messageOf(thrown)}`)
 }
 
-export function answer(status: number, code: string, message: string, detail: object): ErrorAnswer {
+export function answer(status: number, code: string, message: string, detail: object = {}): ErrorAnswer {
   return { status, body: { error: { code, message, detail } } }
 }
 

@@ -37,10 +37,9 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
         ? answer(
             401,
             'AccessDenied',
-            'The control API is for the operator of this peer: send the header from the file control.auth in its data directory.',
-            {}
+            'The control API is for the operator of this peer: send the header from the file control.auth in its data directory.'
           )
-        : answer(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`, {})
+        : answer(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`)
     return reply.status(status).header('connection', 'close').send(body)
   })
 }

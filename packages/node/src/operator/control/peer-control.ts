@@ -317,7 +317,7 @@ export class PeerController {
    */
   async announcements(): Promise<readonly CarriedAnnouncement[]> {
     const { announcements } = this.#init
-    return announcementsToCarry({ own: announcements.own(), passedOn: announcements.passedOn() })
+    return announcementsToCarry(announcements.passedOn(), announcements.own())
   }
 
   /**

@@ -16,18 +16,10 @@ import {
   type Timing
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
-import {
-  assertHttp,
-  assertTcp,
-  parseListenAddress,
-  type HttpSettings,
-  type ListenAddress,
-  type TcpSettings
-} from '@instar/gateway/control'
+import { assertHttp, assertTcp, parseListenAddress, type HttpSettings, type TcpSettings } from '@instar/gateway/control'
 import { defaultHoldLimits, type HoldLimits } from '@instar/host'
-import type { ProgramLimits } from '@instar/sandbox'
 import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
-import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
+import { parseInvitation } from '@instar/signer'
 import type { Logger } from 'pino'
 import { deliveredIn } from '../../storage/launcher-files.js'
 import { assertKnownToPrevious, readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
@@ -81,52 +73,9 @@ export interface PeerOptions {
 }
 
 /** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
-export interface PeerConfiguration {
-  readonly network: string
-  readonly className: string | undefined
-  /** The channel that a ticket has fixed. */
-  readonly fixedChannel: string | undefined
-  readonly groups: readonly string[]
-  readonly name: string
-  readonly labels: Labels
-  readonly listen: readonly string[]
-  readonly announce: readonly string[]
-  readonly relay: NonNullable<StoredConfig['relay']>
-  readonly upnp: boolean
-  readonly mdns: boolean
-  readonly bootstrap: readonly string[]
-  readonly timing: Timing
-  readonly queue: HoldLimits
-  readonly policy: NonNullable<StoredConfig['policy']>
-  readonly dev: StoredConfig['dev']
-  readonly archive: boolean
-  readonly shareOutput: boolean
-  readonly replay: boolean
-  readonly selfUpdate: boolean
-  readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
-  readonly isVisitor: boolean
-  readonly sandbox: StoredConfig['sandbox']
-  readonly allowPrograms: boolean
-  readonly public: boolean
-  readonly programLimits: ProgramLimits
-  readonly http: HttpSettings | undefined
-  readonly tcp: TcpSettings | undefined
-  readonly metrics: ListenAddress | undefined
-  readonly notify: string | undefined
-  /** One warning for each removed setting in the options or the file. */
-  readonly warnings: readonly string[]
-  /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
-  readonly invitation: BearerInvitation | undefined
-}
+export type PeerConfiguration = Readonly<Awaited<ReturnType<typeof settleConfig>>>
 
 const listenDefault = ['/ip4/0.0.0.0/tcp/0']
-
-/** A valid configuration. Call `save` to store it for the next start. */
-export interface SettledConfiguration extends PeerConfiguration {
-  /** The class that the options or the invitation of this start name. */
-  readonly askedClass: string | undefined
-  readonly save: () => Promise<void>
-}
 
 /**
  * Combines the options of this start with `config.json`. Writes nothing, so that a start with invalid options changes no files.
@@ -135,7 +84,7 @@ export interface SettledConfiguration extends PeerConfiguration {
  * @throws InstarError BadConfig for an invalid `config.json`, BadTicket, WrongNetwork if the directory belongs to another network, BadInput
  * for an invalid setting or if the network is unknown
  */
-export async function settleConfig(options: PeerOptions, seed: string | undefined): Promise<SettledConfiguration> {
+export async function settleConfig(options: PeerOptions, seed: string | undefined) {
   const { config: path, candidate } = dataPaths(options.dataDirectory)
   const warnings = new Set<string>()
   const warn = (warning: string): void => void warnings.add(warning)
@@ -187,19 +136,24 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (className === noClass) assertNoService(next)
   assertKnownToPrevious(previous, next)
   return {
+    /** Stores the configuration for the next start. */
     async save() {
       // The file may be read-only. So write it only if something has changed.
       if (!isDeepStrictEqual(next, stored)) await writeConfig(path, next)
     },
+    /** One warning for each removed setting in the options or the file. */
     warnings: [...warnings],
     network,
     className: next.className,
+    /** The channel that a ticket has fixed. */
     fixedChannel: next.channel,
+    /** The class that the options or the invitation of this start name. */
     askedClass: options.className ?? invitedTo ?? (next.className === className ? undefined : next.className),
     groups: next.groups ?? [],
     name,
     labels,
     ...{ listen, announce, bootstrap, relay: next.relay ?? {}, upnp: next.upnp ?? false, mdns: next.mdns ?? false },
+    /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
     invitation: invited?.bearer,
     ...{ policy: next.policy ?? {}, dev: next.dev },
     archive: next.archive ?? false,
@@ -277,13 +231,8 @@ function addressesOf(ticket: Ticket | undefined): readonly string[] {
   return invitedBy
 }
 
-interface Invited {
-  readonly terms: Invitation
-  readonly bearer: BearerInvitation
-}
-
 /** @throws InstarError BadTicket */
-function readInvitation({ document, secret }: TicketInvitation, network: string): Invited {
+function readInvitation({ document, secret }: TicketInvitation, network: string) {
   const bearer = { document: new Uint8Array(Buffer.from(document, 'base64')), secret }
   const terms = parseInvitation(bearer.document, network)
   if (terms.verdict === 'accept') return { terms: terms.value, bearer }
@@ -293,10 +242,7 @@ function readInvitation({ document, secret }: TicketInvitation, network: string)
   )
 }
 
-function settleNames(
-  options: PeerOptions,
-  stored: StoredConfig | undefined
-): Pick<PeerConfiguration, 'name' | 'labels'> {
+function settleNames(options: PeerOptions, stored: StoredConfig | undefined): { name: string; labels: Labels } {
   const folder = toPeerName(basename(options.dataDirectory))
   // These folder names are the same on most machines.
   const standard = folder === 'instar' || folder === 'data' ? toPeerName(hostname().replace(/\..*/, '')) : folder

@@ -20,37 +20,28 @@ import { cannotPropose, type BodyRules, type Frame } from '../register.js'
  * A change to the admission document, which defines which peers are admitted. Omitted fields keep their values, so an empty change only
  * renews the document.
  */
-export interface AdmissionChange {
-  /** Serial numbers of certificates and invitations to revoke. */
-  readonly revoke?: readonly string[]
-  /** Revoked serial numbers to remove from the list. */
-  readonly forget?: readonly string[]
-  /** Peers to exclude, either permanently or until they restart. A new exclusion replaces any earlier exclusion of the same peer. */
-  readonly exclude?: readonly Exclusion[]
-  /** Ids of peers whose exclusion ends. */
-  readonly readmit?: readonly string[]
-  /** Tokens to add. Each replaces an earlier token with the same name. */
-  readonly tokens?: readonly Token[]
-  /** Names of tokens to revoke. */
-  readonly revokeTokens?: readonly string[]
-  /** The complete new configurations of groups. Build them with {@link nextGroup}. */
-  readonly groups?: readonly GroupConfiguration[]
-  /** Ids of members that may read details from now on. */
-  readonly mark?: readonly string[]
-  /** Ids of members that lose this right. */
-  readonly unmark?: readonly string[]
-}
+export type AdmissionChange = { readonly [Field in keyof Parsed]: Readonly<Parsed[Field]> }
+type Parsed = z.infer<typeof changeSchema>
 
 const serials = z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(2000)
 const changeSchema = z.strictObject({
+  /** Serial numbers of certificates and invitations to revoke. */
   revoke: serials.exactOptional(),
+  /** Revoked serial numbers to remove from the list. */
   forget: serials.exactOptional(),
+  /** Peers to exclude, either permanently or until they restart. A new exclusion replaces any earlier exclusion of the same peer. */
   exclude: z.array(exclusionSchema).max(2000).exactOptional(),
+  /** Ids of peers whose exclusion ends. */
   readmit: z.array(z.string()).max(2000).exactOptional(),
+  /** Tokens to add. Each replaces an earlier token with the same name. */
   tokens: z.array(tokenSchema).max(256).exactOptional(),
+  /** Names of tokens to revoke. */
   revokeTokens: z.array(z.string()).max(2000).exactOptional(),
+  /** The complete new configurations of groups. Build them with {@link nextGroup}. */
   groups: z.array(groupConfigurationSchema).max(256).exactOptional(),
+  /** Ids of members that may read details from now on. */
   mark: z.array(peerIdText).max(256).exactOptional(),
+  /** Ids of members that lose this right. */
   unmark: z.array(z.string()).max(256).exactOptional()
 })
 

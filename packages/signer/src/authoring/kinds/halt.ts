@@ -44,19 +44,8 @@ export function orderFor(trusted: TrustState, { version, order, unload, reason, 
   }
   if (order === 'resume' && unload === true) throw cannotPropose('a resumed version cannot be unloaded')
   const at = new Date(nowMs).toISOString()
-  return accepted({
-    format: 1,
-    version,
-    chainId: named.chainId,
-    order,
-    unload: unload ?? false,
-    reason,
-    at
-  })
-}
-
-function accepted(order: HaltOrder): HaltOrder {
-  const parsed = haltOrderSchema.safeParse(order)
+  const fields = { format: 1, version, chainId: named.chainId, order, unload: unload ?? false, reason, at }
+  const parsed = haltOrderSchema.safeParse(fields)
   if (parsed.success) return parsed.data
   throw cannotPropose('its reason is longer than 300 characters')
 }

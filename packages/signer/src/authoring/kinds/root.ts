@@ -10,10 +10,7 @@ import { changeRole, keysInUse, rawRole, roleChangesSchema, type RawKeys, type R
  * Resolves a fork, which is a version with two signed descriptors (§6). `keep` is the sha-256 of the winning descriptor. If `keep` is
  * `none`, both descriptors are invalid, and the network's history ends at the previous version.
  */
-export interface Decision {
-  readonly version: number
-  readonly keep: string
-}
+export type Decision = Readonly<z.infer<typeof decisionSchema>>
 
 /** A change of the root document: its keys, its thresholds, and its decisions on forks. An empty change only renews the document. */
 export interface RootChange {

@@ -32,13 +32,6 @@ export interface UpgradeChange {
   readonly manifests: readonly Manifest[]
 }
 
-/** The fields of a descriptor that say which version it defines, and which version it follows. */
-export interface NextVersionFields {
-  readonly network: string
-  readonly version: number
-  readonly previous: string
-}
-
 const manifestsMax = 64
 
 export const upgradeKind: BodyRules<UpgradeChange> = {
@@ -48,7 +41,10 @@ export const upgradeKind: BodyRules<UpgradeChange> = {
 }
 
 /** Returns the next version number and the chain id of the latest version. A new descriptor must contain both. */
-export function nextVersionFields({ network, named }: TrustState): NextVersionFields {
+export function nextVersionFields({
+  network,
+  named
+}: TrustState): Pick<Descriptor, 'network' | 'version' | 'previous'> {
   return { network, version: named.run.length + 1, previous: named.run.at(-1)?.chainId ?? network }
 }
 
