@@ -125,7 +125,10 @@ function crash(peer: SimulatedPeer): void {
 
 /** The core's sources and its build declare the same type twice. */
 const stateOf = (peer: SimulatedPeer) => peer.state as unknown as PeerState
-const problemsAt = (peer: SimulatedPeer) => heldBackProblems(stateOf(peer), peer.now).join(' ')
+const problemsAt = (peer: SimulatedPeer) =>
+  heldBackProblems(stateOf(peer), peer.now)
+    .map(each => each.text)
+    .join(' ')
 
 function expectStoppedAtFirstPeer(rollOut: RollOut, cause: RegExp): void {
   rollOut.pass(pastDeadline)

@@ -248,7 +248,9 @@ describe('the status of a waiting peer', () => {
   // The cast is needed because the simulation imports `core` from source, while `node` imports its compiled output. TypeScript treats the
   // two as different types.
   const problemsOf = ({ state, now }: SimulatedPeer): string =>
-    heldBackProblems(state as unknown as PeerState, now).join('\n')
+    heldBackProblems(state as unknown as PeerState, now)
+      .map(each => each.text)
+      .join('\n')
 
   it("names the one peer in 40 that pauses the roll-out by claiming a stage's label, and says how to end the pause", () => {
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'early' } }] })

@@ -365,8 +365,8 @@ async function assertYesIsEnough({ draft }: Written, options: Advice, answers: r
   })
 }
 
-/** Returns the first options that a status or an error without questions names. */
-export function adviceIn(message: string): Advice {
+/** Returns the first options that an error without questions names. */
+function adviceIn(message: string): Advice {
   const [supersedes, reads] = [/--supersedes (\d+)/, /--reads (\d+)/].map(each => each.exec(message)?.[1])
   const [, from, hasModule] = /--from (\d+)(=?)/.exec(message) ?? []
   return {

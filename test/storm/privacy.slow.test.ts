@@ -60,7 +60,7 @@ it("gives an unmarked member no problem near the deadline, while another member'
       { isOwnOnly }
     )
   const hours = Array.from({ length: 9 * 24 }, (_, i) => i)
-  expect(hours.flatMap(each => problemsAfter(each, false)).join()).toContain('its deadline is near')
+  expect(hours.flatMap(each => problemsAfter(each, false)).map(each => each.code)).toContain('deadlineNear')
   expect(hours.flatMap(each => problemsAfter(each, true))).toEqual([])
 })
 

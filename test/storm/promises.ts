@@ -11,12 +11,13 @@ import {
   type HostPlan,
   channelOf,
   channelsOf,
-  wayOf
+  wayOf,
+  obstacleToOrder
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfter } from './data.js'
-import type { Observer, World } from './world.js'
+import { stateOf, type Observer, type World } from './world.js'
 
 /** A broken promise. */
 export class Breach extends Error {
@@ -138,11 +139,37 @@ export class Promises implements Observer {
     return this.#mistake.status?.(status) ?? status
   }
 
+  /** Returns the records of a peer's problems. */
+  problems(peer: SimulatedPeer): NonNullable<PeerStatus['problemRecords']> {
+    return this.status(peer).problemRecords ?? []
+  }
+
+  /** C: the peer accepts each command that its status offers. This check reads the texts, as an operator does. */
+  #checkOffers(peer: SimulatedPeer, { problems, versions }: PeerStatus): void {
+    const texts = versions.flatMap(({ version, reason = '', approval }) => [
+      reason,
+      approval ? `instar peer approve ${version}` : ''
+    ])
+    for (const text of [...problems, ...texts])
+      for (const [offer, command, number, now] of text.matchAll(
+        /(?<!')instar (peer approve|resume --local|halt --local) (\d+)( --now)?/g
+      )) {
+        const isTrial = versions.some(each => each.version === Number(number) && each.phase === 'trial')
+        const yes = command === 'resume --local' ? 'resume' : now ? 'goNow' : 'approve'
+        const order = command === 'halt --local' ? (isTrial ? 'rollBack' : 'hold') : yes
+        const refusal = obstacleToOrder(stateOf(peer), order, Number(number))
+        if (refusal !== undefined)
+          throw new Breach('C', `peer ${peer.index} offers ${offer} in "${text}", and answers "${refusal}"`)
+      }
+  }
+
   /** E and F: the status names the code that answers calls, and reports that its calls fail. */
   checkStatus(peer: SimulatedPeer): void {
     const { host, log, config, lineage } = peer.state
     if (!peer.isUp || lineage === undefined || host.status !== 'up' || host.switching !== undefined) return
-    const { running, versions, problems } = this.status(peer)
+    const status = this.status(peer)
+    const { running, versions, problems } = status
+    this.#checkOffers(peer, status)
     const code = log.findLast(({ version }) => version <= running.version && updateAt(log, version) === undefined)
     if (code?.version !== host.plan!.object.version)
       throw new Breach('F', `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`)

@@ -15,6 +15,7 @@ export type Step = { readonly at?: number; readonly thenMs?: number } & (
   | { readonly does: 'newcomer' | 'peer backup' | 'restore backup' }
   | { readonly does: 'peer restore'; readonly back?: number }
   | { readonly does: (typeof events)[number] }
+  | { readonly does: 'follow advice' }
   | { readonly does: 'trouble'; readonly trouble: (typeof troubles)[number] | undefined }
 )
 
@@ -80,6 +81,7 @@ const commonSteps = [
   step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
   step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
   step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
+  step(2, { does: fc.constant('follow advice') }),
   step(7, { does: fc.constantFrom(...events) }),
   step(3, { does: fc.constantFrom('newcomer', 'peer backup', 'restore backup') }),
   step(1, { does: fc.constant('peer restore'), back: fc.constantFrom(0, 0, 1) }),

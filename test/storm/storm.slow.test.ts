@@ -241,6 +241,11 @@ describe('a planted mistake', () => {
 
   it.for<[breach: string, words: string, mistake: Mistake]>([
     [
+      'offers instar peer approve 1',
+      'the status names a command that the peer refuses',
+      { status: status => ({ ...status, problems: ['Run `instar peer approve 1`.'] }) }
+    ],
+    [
       'has run a step twice',
       'a switch reports an empty record',
       {
@@ -271,6 +276,12 @@ describe('a planted mistake', () => {
     await expect(new Storm({ ...ofProgram(...steps), peersCount: 1 }, mistake).run()).rejects.toThrow(breach)
   })
 
+  it('shows as "changes nothing": a peer ignores the remedy that it has offered', async () => {
+    const scenario = ofProgram(release({ flaw: 'start' }), { does: 'follow advice' })
+    const mistake: Mistake = { fact: fact => (fact.fact === 'operator' ? undefined : fact) }
+    await expect(new Storm(scenario, mistake).run()).rejects.toThrow('resume --local 2 changes nothing')
+  })
+
   it.for<[promise: string, words: string, story: keyof typeof stories, mistake: Mistake]>([
     [
       'A',
@@ -299,7 +310,7 @@ describe('a planted mistake', () => {
       'C',
       'the status reports no problems',
       'a migration takes longer than callers can wait',
-      { status: status => ({ ...status, problems: [] }) }
+      { status: status => ({ ...status, problems: [], problemRecords: [] }) }
     ],
     [
       'D',

@@ -3,18 +3,18 @@ import {
   canRun,
   obstacleToOrder,
   phaseWords,
-  shortPeer,
   supersederOf,
   updateAt,
   type OperatorOrder,
   getsVersion,
   hasNoWay,
   isOffWay,
-  newestOf
+  newestOf,
+  type Remedy
 } from '@instar/core'
-import { obstacleOf, OpenQuestions } from '@instar/planner'
+import { obstacleOf, OpenQuestions, type Obstacle } from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { adviceIn, Author, withOptions, type Advice } from './author.js'
+import { Author, withOptions, type Advice } from './author.js'
 import { Breach, Operator, Promises, type Mistake } from './promises.js'
 import { minuteMs, stateOf, World } from './world.js'
 import { backUp, restoreOldState } from './restores.js'
@@ -22,6 +22,14 @@ import { isHarmless, isOrder, type Scenario, type Step } from './steps.js'
 
 /** After this time without a change of phase, each wait with a timeout below the deadline has ended. */
 const standstillMs = 62 * minuteMs
+
+const commands = {
+  approve: 'peer approve',
+  goNow: 'peer approve --now',
+  resume: 'resume --local',
+  hold: 'halt --local',
+  rollBack: 'halt --local'
+}
 
 export class Storm {
   readonly world: World
@@ -104,12 +112,41 @@ export class Storm {
     if (given.does === 'promote') return author.promote(peer, given.from, given.to)
     if (given.does === 'peer policy channel') return this.#choose(peer, given.channel)
     if (['peer backup', 'restore backup', 'peer restore'].includes(given.does)) return this.#manageData(peer, given)
+    if (given.does === 'follow advice') return this.#takeAnyRemedy()
     if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
     if (given.does === 'ask') return this.#order(peer, 'peer policy ask on', undefined)
     if (isOrder(given))
       return newest === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, newest - (given.back ?? 0)))
     this.#happen(peer, given)
     return undefined
+  }
+
+  #takeAnyRemedy(): string | undefined {
+    const { peers, simulation } = this.world
+    const offers = peers
+      .filter(peer => peer.isUp)
+      .flatMap(peer => this.#remediesAt(peer).flatMap(remedy => (remedy.order ? { peer, remedy } : [])))
+    if (offers.length === 0) return 'skipped'
+    const { peer, remedy } = offers[simulation.random(offers.length)]!
+    this.#take(peer, remedy)
+    return undefined
+  }
+
+  #remediesAt(peer: SimulatedPeer): Remedy[] {
+    return this.promises.problems(peer).flatMap(each => each.remedies ?? [])
+  }
+
+  /** C: a peer accepts the remedy that it has offered, and its status then changes. */
+  #take(peer: SimulatedPeer, { command, order, version }: Remedy): void {
+    const look = () => {
+      const { problems, versions } = this.promises.status(peer)
+      return JSON.stringify([problems, versions.map(each => [each.phase, each.reason, each.approval, each.held])])
+    }
+    const before = look()
+    this.#say(`peer ${peer.index}: ${command}`)
+    const refusal = this.#order(peer, commands[order!], version)
+    if (refusal !== undefined || look() === before)
+      throw new Breach('C', `${command} changes nothing at peer ${peer.index}: ${refusal ?? before}`)
   }
 
   #choose(peer: SimulatedPeer, channel: string): string | undefined {
@@ -284,7 +321,7 @@ export class Storm {
     this.#settle()
     for (const peer of this.world.peers) {
       // A peer that has changed its channel may have to wait for it.
-      const problem = this.promises.status(peer).problems.find(each => !each.includes('has caught up'))
+      const problem = this.promises.problems(peer).find(each => each.code !== 'passedBy')?.text
       if (!this.#hasArrived(peer) || problem !== undefined)
         throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
     }
@@ -306,15 +343,15 @@ export class Storm {
     })
     const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
     for (const peer of troubled) {
-      const { problems, versions, floor } = promises.status(peer)
+      const { problemRecords: problems = [], versions, floor } = promises.status(peer)
       const { version, phase, reason } =
         versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
-      if (!problems.some(each => /version|bundle|host process|reaches no other/i.test(each)))
+      if (!problems.some(each => each.version !== undefined || ['hostDown', 'alone', 'diverged'].includes(each.code)))
         throw new Breach(
           'C',
           `version ${version} is ${phaseWords(phase)} at peer ${peer.index} without a problem: ${reason}`
         )
-      if (peer.state.forked.size > 0 && !problems.some(each => each.includes('fork')))
+      if (peer.state.forked.size > 0 && !problems.some(each => each.code === 'forked'))
         throw new Breach('F', `peer ${peer.index} does not name the fork`)
       const isFollowed =
         this.author.canWorkAt(peer) &&
@@ -386,42 +423,43 @@ export class Storm {
       const obstacle = ending()
       const words = obstacle === undefined ? '' : `${obstacle.error}. ${obstacle.next}`
       this.#say(`  ${words || 'release still waits'}`)
-      advice = this.#follow(words, behind, tried)
+      advice = this.#follow(obstacle, behind, tried)
     }
     throw new Breach('B', 'the advice does not bring all peers to a good release')
   }
 
   /** Gives the orders that the ending or the status of these peers names. If none is new, returns the options for a further release. */
-  #follow(ending: string, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
+  #follow(ending: Obstacle | undefined, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
     const { size } = tried
-    for (const peer of behind.filter(each => each.isUp)) {
-      const { problems, versions } = this.promises.status(peer)
-      const words = [
-        ...problems,
-        ...versions.map(each => each.reason),
-        ending.includes(shortPeer(peer.id)) ? ending : ''
-      ].join(' ')
+    const live = behind.filter(each => each.isUp)
+    for (const peer of live) {
       const { version: next = 0, phase } = this.#nextOf(peer) ?? {}
+      const approvals = this.promises
+        .status(peer)
+        .versions.filter(each => each.approval)
+        .map(({ version }): Remedy => ({ command: `instar peer approve ${version}`, order: 'approve', version }))
+      const offered = [
+        ...this.#remediesAt(peer),
+        ...approvals,
+        ...((ending?.peer === peer.id && ending.remedies) || [])
+      ]
+      const [remedy] = [`peer approve ${next}`, `peer approve ${this.world.log.length}`, `resume --local ${next}`]
+        .flatMap(command => offered.filter(each => each.command === `instar ${command}`))
+        .filter(each => !tried.has(`${peer.index} ${each.command}`))
       // A person approves a version that waits, but does not keep one whose trial looks bad.
-      const command =
-        phase === 'trial'
-          ? undefined
-          : [`peer approve ${next}`, `peer approve ${this.world.log.length}`, `resume --local ${next}`].find(
-              each => words.includes(`instar ${each}`) && !tried.has(`${peer.index} ${each}`)
-            )
-      if (command === undefined) continue
-      tried.add(`${peer.index} ${command}`)
-      this.#say(`peer ${peer.index}: ${command}`)
-      this.#order(peer, command.replace(/ \d+$/, ''), Number(command.split(' ').at(-1)))
+      if (remedy === undefined || phase === 'trial') continue
+      tried.add(`${peer.index} ${remedy.command}`)
+      this.#take(peer, remedy)
     }
     if (tried.size > size) return undefined
-    const reasons = behind.flatMap(each => (each.isUp ? this.promises.status(each).problems : [])).join()
-    const hasAllFiles = /put that step into the folder|a step fails/.test(reasons)
-    if (ending !== '') return { ...adviceIn(ending), hasAllFiles }
-    const missed = behind
-      .filter(each => each.isUp)
-      .flatMap(each => this.promises.status(each).problems.filter(problem => problem.includes('has caught up')))
-    if (missed.length > 0) return missed.map(adviceIn).reduce(withOptions)
+    const problems = live.flatMap(each => this.promises.problems(each))
+    // The words on a failed step are the output of the author's own program.
+    const hasAllFiles = problems.some(
+      ({ code, text }) => code === 'steps' || code === 'refused' || text.includes('a step fails')
+    )
+    if (ending !== undefined) return { ...optionsOf(ending), hasAllFiles }
+    const missed = problems.filter(each => each.code === 'passedBy')
+    if (missed.length > 0) return missed.map(optionsOf).reduce(withOptions)
     this.#say('A week passes.')
     this.world.simulation.wallJumpMs += 8 * 1440 * minuteMs
     return undefined
@@ -429,5 +467,15 @@ export class Storm {
 
   #say(line: string): void {
     this.transcript.push(line)
+  }
+}
+
+/** Returns the options for the release among some remedies. */
+function optionsOf({ remedies = [] }: { readonly remedies?: readonly Remedy[] | undefined }): Advice {
+  const { supersedes, reads, from } = remedies.find(each => each.supersedes ?? each.from) ?? {}
+  return {
+    ...(supersedes && { supersedes }),
+    ...(reads && { reads: [reads] }),
+    ...(from && { from: [{ version: from, ...(from === supersedes && { entry: '<module>' }) }] })
   }
 }

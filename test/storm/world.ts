@@ -19,7 +19,6 @@ import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
 import { certificate } from '../../packages/core/test/claims.js'
 import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
-import { configProblems } from '../../packages/node/src/operator/settings/config-control.js'
 import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
 import type { Sources, StepFile } from './sources.js'
 
@@ -198,7 +197,7 @@ export class World {
       ...{
         trust,
         contacts: { connected, ...(connected.size === 0 && { aloneSinceMs: 0 }) },
-        problems: configProblems(state),
+        problems: [],
         addresses: [],
         banned: [],
         building: []

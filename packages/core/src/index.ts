@@ -260,7 +260,6 @@ export { gates, namePeers, type GateName, type GateState } from './state/gate.js
 export { nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { isDownWithOld } from './hosting/supervise.js'
-export { remedyWords } from './lifecycle/needs-person.js'
 export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
@@ -275,20 +274,16 @@ export {
   waitsForUnknownVersion,
   isAlone
 } from './lifecycle/join.js'
-export { obstacleToOrder, type OperatorOrder } from './lifecycle/orders/obstacles.js'
+export { adviceOn, adviceOnSkip, isDoubt, isWait, kindOf, wordsThere, type Problem } from './problems/advice.js'
+export { adviceHere, doubtWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
+export { fromOldProblem, isRevertHalt, revertMark } from './problems/old-texts.js'
+export { announcedProblems, problemsHere } from './problems/problems.js'
+export type { OperatorOrder, Remedy } from './problems/remedies.js'
 export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt, floorOf, rollbackTargetOf } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'
-export {
-  haltOrForkOf,
-  divergedWords,
-  isLeftBehind,
-  updateStopOf,
-  serviceHaltOf,
-  revertMark,
-  mayInstall
-} from './state/stop.js'
+export { haltOrForkOf, divergedWords, isLeftBehind, updateStopOf, serviceHaltOf, mayInstall } from './state/stop.js'
 export {
   backoffMs,
   defaultTiming,
@@ -311,7 +306,7 @@ export {
   type RehearsalDoubt
 } from './health/doubt.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf } from './hosting/judged-version.js'
-export { doubtOf, doubtWords, isCaught } from './hosting/in-doubt.js'
+export { doubtOf, isCaught } from './hosting/in-doubt.js'
 export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
 export type { CallFigures, FailedOutgoingCall } from './health/error-rate.js'

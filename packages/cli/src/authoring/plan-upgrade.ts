@@ -39,7 +39,8 @@ import {
   channelsOf,
   startsOf,
   getsVersion,
-  wayOf
+  wayOf,
+  fromOldProblem
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { callerWarnings, neededUpdates, planWays, runsService, type WayPlan } from '@instar/planner'
@@ -163,7 +164,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
       ...(status.joined ? (status.warnings ?? []) : [])
     ],
     requirements: newRequirements(log, descriptor),
-    blockers: [...tooOld, ...blockersOfAll(status)]
+    blockers: [...tooOld, ...blockersOfAll(status, descriptor.supersedes)]
   }
 }
 
@@ -296,7 +297,10 @@ function comesFirst(version: number, { versions }: Known): string {
   return `version ${version} comes first (${at === undefined ? 'not known there yet' : stateOf(at.phase)}${held}${reason})`
 }
 
-function blockersOfAll({ trust, joined, problems, limits = [] }: PeerStatus): readonly string[] {
+function blockersOfAll(status: PeerStatus, superseded: readonly number[]): readonly string[] {
+  const { trust, joined, limits = [], problemRecords = status.problems.map(fromOldProblem) } = status
+  // The problems of a superseded version end with this release.
+  const problems = problemRecords.flatMap(({ version = 0, text }) => (superseded.includes(version) ? [] : text))
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
   const down = limits
     .filter(each => each.limit > 0 && each.down.length >= each.limit)

@@ -4,7 +4,7 @@ import type { Output, Page } from '../io.js'
 import type { Lines } from './lines.js'
 
 type Terms = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
-type Announced = Pick<NeighbourStatus, 'versions'>
+type Announced = Pick<NeighbourStatus, 'peer' | 'versions'>
 
 /** A roll-out stands still if no peer takes a step for this long, beyond the length of a running probation or trial. */
 const patienceMs = 10_000
@@ -20,6 +20,7 @@ export class RollOutProgress {
   readonly #page: Page<Lines> | undefined
   readonly #printedWaves = new Set<number>()
   readonly #printedReasons = new Set<string>()
+  #hasPrintedSkip = false
   #lastStep: { readonly phases: string; readonly atMs: number } | undefined
 
   /** @param page the updating line, if the output is a terminal */
@@ -35,6 +36,7 @@ export class RollOutProgress {
     const live = rollOut.peers.filter(each => each.reachable).sort((a, b) => a.wave - b.wave)
     const waves = [...Map.groupBy(live, each => each.wave).values()]
     if (this.#page === undefined) this.#printWaves(version, waves)
+    this.#printSkippedRehearsal(version, announced)
     if (this.#standsStill(announced, nowMs)) this.#printReasons(version, live)
     this.#page?.draw(progressLine(waves, rollOut.expectedEnd, nowMs))
   }
@@ -54,6 +56,15 @@ export class RollOutProgress {
         () => `Wave ${index + 1} of ${waves.length} has begun: ${namesOf(peers)}.`
       )
     }
+  }
+
+  #printSkippedRehearsal(version: number, announced: readonly Announced[]): void {
+    const at = announced.find(({ versions }) => versions.some(each => each.version === version && each.isUnrehearsed))
+    if (at === undefined || this.#hasPrintedSkip) return
+    this.#hasPrintedSkip = true
+    this.#page?.clear()
+    const words = `  The rehearsal was skipped at ${shortPeer(at.peer)}: instar status there says why.`
+    this.#output.result({ version, unrehearsed: at.peer }, () => this.#output.style('yellow', words))
   }
 
   #standsStill(announced: readonly Announced[], nowMs: number): boolean {

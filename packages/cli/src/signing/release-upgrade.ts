@@ -158,14 +158,7 @@ async function showPlan(
     describeProposal(proposal, trust.trusted.state),
     fileChangesText(files, io),
     '',
-    // The problems of a superseded version end with this release.
-    peerPlanText(
-      {
-        ...plan,
-        blockers: plan.blockers.filter(each => !descriptor.supersedes.some(bad => each.startsWith(`Version ${bad} `)))
-      },
-      io
-    ),
+    peerPlanText(plan, io),
     '',
     hints.map(hint => io.style('yellow', `Note: ${hint}`))
   ])

@@ -8,7 +8,8 @@ import {
   namePeers,
   shortPeer,
   type VersionLog,
-  getsVersion
+  getsVersion,
+  wordsThere
 } from '@instar/core'
 import type { PeerStatus, RollOut, Why } from '@instar/node/control'
 import {
@@ -63,13 +64,13 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     const obstacle = obstacleOf(log, status) ?? tally.stop
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
-      const why = await askFailedPeer(obstacle, options, io)
+      const why = obstacle.trouble && (await askFailedPeer(obstacle.peer, options, io))
       const { peer, error, next } = withWholeError(obstacle, why)
       const words = `${counts.committed} of ${counts.peers} peers have committed version ${version}.`
       progress.close()
       io.result({ ...counts, done: false, peer, error, next }, () => [
         words,
-        ...(why === undefined ? [] : lastLines(why, obstacle.version, io.now()))
+        ...(why === undefined ? [] : lastLines(why, obstacle.trouble?.version, io.now()))
       ])
       throw new CheckFailed(`${error}. ${next}`)
     }
@@ -165,29 +166,24 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   const distinct = found.filter((each, at) => found.findIndex(({ text }) => text === each.text) === at)
   return Promise.all(
     distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
-      const why = await askFailedPeer({ peer, version }, options, io)
+      const why = await askFailedPeer(peer, options, io)
       return `It answers differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
     })
   )
 }
 
 /** Returns the explanation of the peer at which the version has failed or is in doubt, with the output that it shares. */
-async function askFailedPeer(
-  { peer, version }: Pick<Obstacle, 'peer' | 'version'>,
-  options: PeerOptions,
-  io: Io
-): Promise<Why | undefined> {
-  if (version === undefined) return undefined
+function askFailedPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
   // The failure must be reported even if this question fails.
   return withPeer(options, io, client => client.why(peer)).catch(() => undefined)
 }
 
 /** Another peer announces only the kind of its failure. Puts in the whole error if that peer shares it, or says where to read it. */
 function withWholeError(obstacle: Obstacle, why: Why | undefined): Obstacle {
-  const { version, error, next } = obstacle
-  if (version === undefined || why?.self === true) return obstacle
-  const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === version) : undefined
-  if (whole !== undefined) return { ...obstacle, error: error.replace(/: .*/s, () => `: ${toClause(whole.summary)}`) }
+  const { trouble, peer = '', next } = obstacle
+  if (trouble === undefined || why?.self === true) return obstacle
+  const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === trouble.version) : undefined
+  if (whole !== undefined) return { ...obstacle, error: wordsThere({ ...trouble, cause: whole.summary }, peer) }
   const where = why?.noOutput?.replaceAll('`', '') ?? 'For the whole error, run instar why at that peer.'
   return { ...obstacle, next: `${where} ${next}` }
 }

@@ -78,7 +78,9 @@ const pendingSchema = progressSchema.extend({
   failsCalls: z.literal(true).optional(),
   /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
   isBlocked: z.literal(true).optional(),
-  /** The kind of the wait, if it needs a person; see `remedyWords`. */
+  /** Set if the peer has skipped the rehearsal. It is only for display. */
+  isUnrehearsed: z.literal(true).optional(),
+  /** The kind of the wait, if it needs a person; see `ProblemCode`. */
   needs: z.string().max(40).optional(),
   /** The evidence, if the rehearsal or the trial is in doubt. */
   doubt: z.string().max(300).optional(),

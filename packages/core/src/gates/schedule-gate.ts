@@ -3,7 +3,6 @@ import { durationWords, toClause } from '../words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../hosting/goal.js'
 import { hasCededTurn, isLeftOutOfGroups } from '../hosting/standing.js'
-import { refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
 import { localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
@@ -18,12 +17,10 @@ import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from '../roster/roll-out-position.js'
-import { doubtOf, isCaught } from '../hosting/in-doubt.js'
 import { restartLoopOf } from '../health/crashes.js'
 import { hasLasted } from '../state/program-check.js'
 import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
-import { keptOutReason } from '../state/stop.js'
 import { isOfOtherChannel } from '../state/way.js'
 import { isWaived } from '../state/approval.js'
 import { traitsOf } from '../traits.js'
@@ -61,24 +58,6 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
   return !lacksApproval(state, progress, schedule) && !mayBePaused(state, progress, now)
 }
 
-/** Whether this peer cannot go on to a version for a reason of its own. The peer announces this, so that others do not wait for it. */
-export function isBlockedHere(state: PeerState, version: number, now: Now): boolean {
-  if (version <= state.running) return false
-  if ((refusedVersion(state)?.version ?? Infinity) <= version) return true
-  return [...state.versions.values()].some(each => {
-    if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
-    if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
-    if (keptOutReason(state, each.version) !== undefined) return true
-    if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
-    // A caught version keeps its peer's place, as a trial in doubt does.
-    if (isCaught(each) && each.version === version) return false
-    if (isRetrying(state, each) || doubtOf(each) !== undefined) return true
-    // A peer on hold still serves the version, and other peers must wait for that.
-    if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
-    return cannotTakeTurn(state, each, now)
-  })
-}
-
 /** Whether this peer would not switch in its turn although it is ready, for example because of a hold or a missing approval. */
 export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (!downtimeGate(state, progress).open || isLeftOutOfGroups(state, now)) return true
@@ -88,13 +67,6 @@ export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now:
     schedule !== undefined &&
     (!policyGate(state, progress, schedule, now).open || lacksApproval(state, progress, schedule))
   )
-}
-
-/** Whether this peer has tried in vain to fetch a version or to run its rehearsal. */
-function isRetrying(state: PeerState, { version, phase, attempt }: VersionProgress): boolean {
-  if (phase !== 'fetching') return phase === 'rehearsing' && attempt > 1
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-  return upgrade !== undefined && unavailableBundle(state, upgrade) !== undefined
 }
 
 /** Whether the schedule needs an approval that the operator of this peer has not given. */

@@ -13,7 +13,7 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf } from '../version-log/version-log.js'
 import { divergedAt, floorOf } from '../state/history.js'
 import { defined } from '../primitives/defined.js'
-import { isBlockedHere } from '../gates/schedule-gate.js'
+import { announcedNeed, isBlockedHere } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { trialPolicy, effectivePolicy } from '../state/policy.js'
 import { resumeMarksOf } from '../gates/failures.js'
@@ -26,7 +26,6 @@ import { doubtOf, isCaught } from '../hosting/in-doubt.js'
 import { lastDifferencesOf } from '../state/replays.js'
 import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { isDownWithOld } from '../hosting/supervise.js'
-import { personNeededFor, personNeededForUpdate } from './needs-person.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 import { announcedSteps } from '../state/step-record.js'
@@ -57,7 +56,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
   const found = lastDifferencesOf(state)
   return {
     class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
-    ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
+    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state, now, show) }),
     ...(effectivePolicy(state).ask && { asks: true }),
     ...channelField(state),
     groups: [...state.config.groups],
@@ -77,13 +76,6 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
-}
-
-function updatesOf(state: PeerState, now: Now, show: ShowWords): AnnouncementContent['updates'] {
-  const updates = announcedUpdates(state, now, show)
-  if (updates === undefined) return undefined
-  const needsOf = (version: number) => defined({ needs: personNeededForUpdate(state, version, now) })
-  return { ...updates, versions: updates.versions.map(each => ({ ...each, ...needsOf(each.version) })) }
 }
 
 /**
@@ -226,7 +218,8 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
           ...explanationOf(show, text, doubt),
-          ...defined({ wait, isBlocked, hasFailed, needs: personNeededFor(state, progress, now) }),
+          ...defined({ wait, isBlocked, hasFailed, needs: announcedNeed(state, progress, now) }),
+          ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
           ...(isCaught(progress) && { isCaught: true as const }),
           ...(reportsTrouble({ phase, hasFailed, doubt }) &&
             resumeMarksOf(state, version, hasFailed ? undefined : trial?.doubt))

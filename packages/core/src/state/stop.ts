@@ -8,9 +8,6 @@ import { lacksUpgrade } from '../version-log/layout.js'
 import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from './way.js'
 import { isFailurePhase } from '../phase.js'
 
-/** The reason in the halt of `instar revert` begins with these words. Older peers would refuse a further field in a halt. */
-export const revertMark = 'reverted by its authors'
-
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
 export interface Stop {
   readonly phase: 'halted' | 'forked' | 'superseded'

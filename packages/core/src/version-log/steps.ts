@@ -81,7 +81,7 @@ export function planSteps(
     const newer = source === version || source === 0 ? [] : unreadSteps(stepsAt(log, lineage, source), had)
     const cause =
       source === 0
-        ? 'each release that has it is halted or superseded'
+        ? 'each release that has it is halted, skipped or superseded'
         : `version ${source}, which has it, does not read ${stepWords(newer)}`
     if (source === 0 || newer.length > 0)
       return refuse(

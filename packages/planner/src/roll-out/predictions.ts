@@ -53,7 +53,8 @@ export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, v
       unusable.add(each)
     } else if (each > version) return canFollowSkip(upgrade)
   }
-  return false
+  // The later version is not released yet.
+  return version === log.length && failureAt(at, version) !== undefined
 }
 
 /** What the last version of a log does to the data of one member. */

@@ -6,15 +6,15 @@ import {
   hasService,
   lacksUpgrade,
   newestOf,
-  phaseWords,
-  reportsFailure,
-  revertMark,
-  shortPeer,
   stableChannel,
-  toClause,
   updateAt,
   wayOf,
-  type VersionLog
+  type VersionLog,
+  announcedProblems,
+  isDoubt,
+  isRevertHalt,
+  wordsThere,
+  type Problem
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 
@@ -84,17 +84,21 @@ export function peersGetting(log: VersionLog, status: PeerStatus, version: numbe
   return livePeersOf(status).filter(each => getsVersion(log, each, version))
 }
 
+/** Returns the problems that a peer announces for a version. */
+export function problemsAt({ versions }: PeerProgress, version: number): Problem[] {
+  return versions.filter(each => each.version === version).flatMap(announcedProblems)
+}
+
 /** Describes how a version has failed at a peer, or returns undefined. */
-export function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
-  const failed = versions.find(each => each.version === version && reportsFailure(each))
-  if (failed === undefined) return undefined
-  return `Version ${version} failed at peer ${shortPeer(peer)}: ${toClause(failed.reason ?? phaseWords(failed.phase))}`
+export function failureAt(at: PeerProgress, version: number): string | undefined {
+  const failure = problemsAt(at, version).find(each => each.code === 'failed')
+  return failure && wordsThere(failure, at.peer)
 }
 
 /** Describes why a version is in doubt at a peer, or returns undefined. */
-export function doubtAt({ peer, versions }: PeerProgress, version: number): string | undefined {
-  const doubt = versions.find(each => each.version === version)?.doubt
-  return doubt && `Version ${version} is in doubt at peer ${shortPeer(peer)}: ${toClause(doubt)}`
+export function doubtAt(at: PeerProgress, version: number): string | undefined {
+  const doubt = problemsAt(at, version).find(each => isDoubt(each.code))
+  return doubt && wordsThere(doubt, at.peer)
 }
 
 /** Whether a peer with the rule `ask` waits for its operator's answer on this version, or on one that must come first. */
@@ -122,7 +126,7 @@ export function serviceVersionAt(log: VersionLog, version: number): number {
 
 /** Whether `instar revert` has halted a version. */
 export function isReverted({ trust }: PeerStatus, version: number): boolean {
-  return trust.halts.some(each => each.version === version && each.reason.startsWith(revertMark))
+  return trust.halts.some(each => each.version === version && isRevertHalt(each))
 }
 
 /** Describes how a version has failed or is in doubt at a peer, or returns undefined. */

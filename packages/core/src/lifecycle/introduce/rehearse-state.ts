@@ -23,11 +23,12 @@ import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { RehearsalDoubt } from '../../health/doubt.js'
 import { ensureClass } from './bundles.js'
-import { doubtWords, isCaught } from '../../hosting/in-doubt.js'
+import { isCaught } from '../../hosting/in-doubt.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
 import { isWaived } from '../../state/approval.js'
+import { doubtWords } from '../../problems/obstacles.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.

@@ -17,6 +17,7 @@ import { doubtOf } from '../../hosting/in-doubt.js'
 import { isChangingVersion } from '../../hosting/standing.js'
 import type { Now } from '../../now.js'
 import { approvalWords } from '../../state/approval.js'
+import { announcedNeed } from '../../problems/problems.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
 export function ensureUpdateProgress({ state, now }: Turn, version: number): UpdateProgress {
@@ -137,7 +138,7 @@ export function announcedUpdates(state: PeerState, now: Now, show: ShowWords): A
         chainId,
         phase,
         ...explanationOf(show, reason, doubtOf(progress)),
-        ...defined({ wait, afterResume, isExcused, isBlocked })
+        ...defined({ wait, afterResume, isExcused, isBlocked, needs: announcedNeed(state, progress, now) })
       }
     })
   return { committed: committedRelease(state), versions }

@@ -1,12 +1,13 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { isPausedBySchedule } from '../../gates/pause.js'
-import { isBlockedHere, othersServe } from '../../gates/schedule-gate.js'
+import { othersServe } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { nextVersion } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import type { VersionProgress } from '../../state/state.js'
 import type { Turn } from '../../state/turn.js'
 import { isUpdateBlocked } from '../progress/update-progress.js'
+import { isBlockedHere } from '../../problems/problems.js'
 
 // Schedules such as `gradual` give each peer a delay, counted from the time when the peer became ready. The delay stops running while the
 // whole roll-out is paused, for example by a halt. Otherwise all delays would expire during the halt, and all peers would upgrade at once

@@ -26,7 +26,7 @@ import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.j
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
-import { doubtOf, doubtWords } from '../../hosting/in-doubt.js'
+import { doubtOf } from '../../hosting/in-doubt.js'
 import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
 import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
 import { countTimeInDoubt, endRouteDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
@@ -42,6 +42,7 @@ import {
 import { judgingPolicy, termsOf } from '../../state/terms.js'
 import { moveUpdate } from '../progress/update-progress.js'
 import { isWaived } from '../../state/approval.js'
+import { doubtWords } from '../../problems/obstacles.js'
 
 /**
  * Decides the outcome of the current trial (§15).

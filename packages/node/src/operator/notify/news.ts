@@ -16,11 +16,13 @@ import {
   toClause,
   wholeWords,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  fromOldProblem
 } from '@instar/core'
 import * as z from 'zod'
 import { awaitedApprovalSchema } from '../schema/approval.js'
 import { awaitedApprovalOf } from '../status/approval-shown.js'
+import type { ProblemRecord } from '../schema/problem.js'
 
 /** One event, without the fields that all events of a peer share. */
 export const newsSchema = z.object({
@@ -126,9 +128,11 @@ export class ProblemNews {
   }
 
   /** Returns the problems that have begun or ended, and updates `reported`. */
-  of(problems: readonly string[], reported: Reported, nowMs: number): News[] {
-    const present = new Map(problems.map(text => [subjectOf(text), text]))
-    const known = new Map(Object.entries(reported.problems))
+  of(problems: readonly ProblemRecord[], reported: Reported, nowMs: number): News[] {
+    const groups = Map.groupBy(problems, ({ code, version, subject }) => [code, version, subject].join())
+    const present = new Map([...groups].map(([key, same]) => [key, same.map(each => each.text).join(' ')]))
+    const newKeys = new Map([...present].map(([key, text]) => [fromOldProblem(text).subject, key]))
+    const known = new Map(Object.entries(reported.problems).map(([key, text]) => [newKeys.get(key) ?? key, text]))
     const before = this.#differsSinceMs
     const news: News[] = []
     this.#differsSinceMs = new Map()
@@ -149,10 +153,4 @@ export class ProblemNews {
     reported.problems = Object.fromEntries(known)
     return news
   }
-}
-
-/** Returns the first clause of a problem, without the times and counts that change while it lasts. */
-function subjectOf(problem: string): string {
-  const [clause = ''] = problem.split(/[:.;] /)
-  return clause.replace(/(?<![Vv]ersion )\b\d[\w.:-]*( (ms|s|min|h|d|days?)\b)?/g, '#').replace(/#( #)+/g, '#')
 }

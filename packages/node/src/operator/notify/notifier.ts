@@ -18,6 +18,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { monoMs, wallMs } from '../../clock.js'
 import { newsSchema, ProblemNews, releaseNews, reportedSchema, type News } from './news.js'
+import type { ProblemRecord } from '../schema/problem.js'
 
 export interface NotifierInit {
   /** The operator's shell command. */
@@ -26,7 +27,7 @@ export interface NotifierInit {
   readonly path: string
   readonly network: string
   readonly state: () => Readonly<PeerState>
-  readonly problems: () => readonly string[]
+  readonly problems: () => readonly ProblemRecord[]
   /** Runs when `problem` has changed. */
   readonly onChange: () => void
   readonly log: Pick<Logger, 'warn'>
@@ -102,7 +103,7 @@ export class Notifier {
 
   #lookAtProblems(news: ProblemNews): void {
     const { problems, state } = this.#init
-    const others = problems().filter(each => each !== this.problem)
+    const others = problems().filter(each => each.code !== 'notify')
     this.#add(news.of(others, this.#file.reported, monoMs()))
     // A status takes longer to build in a large network.
     this.#timer = setTimeout(() => this.#lookAtProblems(news), 1000 + state().roster.size).unref()

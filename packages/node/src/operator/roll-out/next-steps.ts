@@ -1,21 +1,11 @@
 import {
-  badVerdictOf,
-  doubtOf,
-  isCaught,
-  downtimeGate,
   localStopOf,
   obstacleToOrder,
   entryOf,
   haltOrForkOf,
   isAhead,
-  isFailurePhase,
-  isPaused,
-  isRollbackRefused,
-  lacksApproval,
   stateOf,
   supersederOf,
-  termsOf,
-  upgradeAt,
   updateAt,
   hasJoined,
   defined,
@@ -27,98 +17,78 @@ import {
   isOffWay,
   newestOf,
   stableChannel,
-  planSkips
+  planSkips,
+  adviceHere,
+  kindOf,
+  problemsHere,
+  type VersionProgress
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
 import { awaitedApprovalOf } from '../status/approval-shown.js'
 
-const orders = { approve: 'approve', hold: 'hold', resume: 'resume', 'roll-back': 'rollBack' } satisfies Record<
-  string,
-  OperatorOrder
->
+const routes = { approve: 'approve', goNow: 'approve', hold: 'hold', resume: 'resume', rollBack: 'roll-back' }
 
-/** Lists the operator's commands that would change something about a version at this peer. */
+type Offer = [order: OperatorOrder, label: string, effect: string, more?: Partial<OperatorAction>]
+
+const risky = { isRisky: true }
+
+/** Lists the operator's commands that would change something about a version at this peer. Each route has at most one. */
 export function actionsFor(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  const scope = localStopOf(state, version)?.scope
-  const [held, hold] = [scope === 'version', scope === 'all']
-  const actions: OperatorAction[] = []
-  const offer = (label: string, route: keyof typeof orders, effect: string, more: Partial<OperatorAction> = {}) => {
-    const action = { label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more }
-    if (obstacleToOrder(state, orders[route], action.body.version) === undefined) actions.push(action)
-  }
-  const risky = { isRisky: true }
-  if (version === state.running && isRollbackRefused(state))
-    offer('Try again', 'resume', 'This peer tries the rollback once more.')
-  if (badVerdictOf(state)?.version === version) {
-    offer('Try again', 'resume', 'This peer forgets the failed calls, and counts anew.')
-    offer('Keep', 'approve', 'This peer accepts the figures, and stops judging the version.', risky)
-  }
   // The record that only passes an update offers nothing.
   const progress = (updateAt(state.log, version) ? state.update.versions : state.versions).get(version)
-  if (progress === undefined || !hasJoined(state)) return actions
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-  const schedule = termsOf(state, progress)?.schedule
-  if (progress.phase === 'trial') {
-    if (progress.trial?.failure !== undefined || doubtOf(progress) !== undefined)
-      offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)
+  if (progress === undefined || !hasJoined(state)) return []
+  const chainId = awaitedApprovalOf(state, progress)?.chainId
+  return [...offersFor(state, progress, now)]
+    .flatMap(([order, label, effect, more]) => {
+      const body = {
+        version,
+        ...(order === 'approve' && defined({ chainId })),
+        ...(order === 'goNow' && { now: true })
+      }
+      const action = { label, effect, isRisky: false, path: `/v1/${routes[order]}`, body, ...more }
+      return obstacleToOrder(state, order, action.body.version) === undefined ? action : []
+    })
+    .filter(({ path }, i, all) => all.findIndex(each => each.path === path) === i)
+}
+
+/** Yields the remedies of a version's problems, and the choices that an operator always has. The most specific offer comes first. */
+function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Generator<Offer> {
+  const { version, phase, isUpdate } = progress
+  const scope = localStopOf(state, version)?.scope
+  const approval = awaitedApprovalOf(state, progress)
+  const isOver = isUpdate ? supersederOf(state.log, version) !== undefined : isOffWay(state, version)
+  const isPending = isAhead(state, progress) && !isOver
+  const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffWay(state, each))
+  if (scope === 'all') yield ['resume', 'Resume', 'This peer ends its hold on all versions.', { body: {} }]
+  if (approval?.loss !== undefined)
+    yield ['approve', 'Approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky]
+  if (isPending && skipped.length > 0)
+    yield ['approve', 'Approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`]
+  if (approval && scope === 'unapproved')
+    yield ['approve', 'Approve', 'This peer tests the version, and installs it in its turn.']
+  for (const problem of problemsHere(state, now).filter(each => each.version === version)) {
+    const { approve, resume } = kindOf(problem).effects ?? {}
+    for (const { order } of adviceHere(state, problem).remedies) {
+      if (order === 'resume' && resume) yield [order, 'Try again', resume]
+      if (order === 'approve' && approve) yield [order, isPending ? 'Upgrade anyway' : 'Keep', approve, risky]
+    }
+  }
+  if (phase === 'trial') {
     const terms = rollbackTerms(state, progress)
     const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
-    if (terms !== undefined && upgrade?.back !== 'none')
-      offer('Roll back', 'roll-back', `${loss} The rollback is ${terms.back}.`, risky)
-    if (progress.isUpdate)
-      offer('Roll back', 'roll-back', 'This peer restarts with its previous release of Instar.', risky)
-    if (held) offer('Resume', 'resume', 'This peer ends the hold, and can then commit the version.')
+    if (terms !== undefined) yield ['rollBack', 'Roll back', `${loss} The rollback is ${terms.back}.`, risky]
+    if (isUpdate) yield ['rollBack', 'Roll back', 'This peer restarts with its previous release of Instar.', risky]
+    if (scope === 'version') yield ['resume', 'Resume', 'This peer ends the hold, and can then commit the version.']
   }
-  if (hold) offer('Resume', 'resume', 'This peer ends its hold on all versions.', { body: {} })
-  if (
-    !isAhead(state, progress) ||
-    (progress.isUpdate ? supersederOf(state.log, version) !== undefined : isOffWay(state, version)) ||
-    hold
-  )
-    return actions
-
-  const isStopped = haltOrForkOf(state, version, state.halted.get(version)) !== undefined
-  const { chainId, loss } = awaitedApprovalOf(state, progress) ?? {}
-  const seen = { body: { version, ...defined({ chainId }) } }
-  const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffWay(state, each))
-  if (loss !== undefined)
-    offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', {
-      ...risky,
-      ...seen
-    })
-  else if (skipped.length > 0)
-    offer('Approve', 'approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`, seen)
-  else if (scope === 'unapproved' && chainId !== undefined)
-    offer('Approve', 'approve', 'This peer tests the version, and installs it in its turn.', seen)
-  if (isFailurePhase(progress.phase)) {
-    if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
-  } else if (held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
-  else if (stateOf(progress.phase) === 'waiting' && !isStopped && scope === undefined && skipped.length === 0) {
-    const skip = { ...risky, body: { version, now: true } }
-    if (isCaught(progress))
-      offer('Upgrade anyway', 'approve', 'This peer upgrades, although the replay has caught the version.', risky)
-    else if (isPaused(state, progress, now))
-      offer(
-        'Upgrade anyway',
-        'approve',
-        'This peer upgrades, although the version has failed or is in doubt at other peers.',
-        risky
-      )
-    else if (doubtOf(progress) !== undefined)
-      offer('Upgrade anyway', 'approve', 'This peer stops the service, although it may not start again.', risky)
-    else if (!downtimeGate(state, progress).open)
-      offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', {
-        ...risky,
-        ...seen
-      })
-    else if (progress.wait?.kind === 'approval' || (schedule !== undefined && lacksApproval(state, progress, schedule)))
-      offer('Approve', 'approve', 'This peer upgrades when its other checks pass.', seen)
-    else if (!progress.approval.has('goNow'))
-      offer('Upgrade now', 'approve', 'This peer waits neither for the schedule nor for a maintenance window.', skip)
-    offer('Hold', 'hold', 'This peer does not upgrade until you resume it, even after the deadline.')
-  }
-  return actions
+  if (!isPending) return
+  if (scope === 'version') yield ['resume', 'Resume', 'This peer ends the hold, and follows the schedule again.']
+  if (stateOf(phase) !== 'waiting' || scope || haltOrForkOf(state, version, state.halted.get(version))) return
+  if (approval || progress.wait?.kind === 'approval')
+    yield ['approve', 'Approve', 'This peer upgrades when its other checks pass.']
+  if (!progress.approval.has('goNow'))
+    yield ['goNow', 'Upgrade now', 'This peer waits neither for the schedule nor for a maintenance window.', risky]
+  yield ['hold', 'Hold', 'This peer does not upgrade until you resume it, even after the deadline.']
 }
 
 /** Lists the commands with which the holders of keys can steer a roll-out now. The most useful one comes first. */

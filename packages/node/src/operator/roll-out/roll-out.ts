@@ -24,12 +24,20 @@ import {
   channelsOf,
   isOfOtherChannel,
   usesChannels,
-  isOfOwnChannel
+  isOfOwnChannel,
+  phaseWords
 } from '@instar/core'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
-import { reachWords, supersededWords, untestedWords, versionWords } from '../status/status-words.js'
+import {
+  reachWords,
+  supersededWords,
+  untestedWords,
+  versionWords,
+  detailOf,
+  phaseForUsers
+} from '../status/status-words.js'
 import { withUpdate, takesPart } from '../status/updates-shown.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
@@ -169,6 +177,8 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
       const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
       // This peer knows more about itself than it announces, such as the progress of a download.
       const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
+      const first = state === 'waiting' ? versionInFront(announced, version) : undefined
+      const behind = first && `version ${first.version} comes first (${detailOf(first) ?? phaseWords(first.phase)})`
       return {
         ...{
           peer,
@@ -181,11 +191,19 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
         sinceMs: history.movedMs(peer, version),
         ...defined({
           channel: announced.channel,
-          detail: own || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
-          waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
+          detail: behind || own || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
+          waitsFor: first ? `version ${first.version}` : state === 'waiting' ? waitWords(announced, version) : undefined
         })
       }
     })
+}
+
+/** Returns the earlier version because of which a peer has not begun with this one (R4). */
+function versionInFront({ versions, running }: Row['announced'], version: number) {
+  if (versions.find(each => each.version === version)?.phase !== 'known') return undefined
+  return versions.find(
+    each => each.version > running.version && each.version < version && phaseForUsers(each) !== 'superseded'
+  )
 }
 
 function committedWords({ differences, untested }: Row['announced'], version: number): string | undefined {
@@ -259,10 +277,14 @@ function outcomeOf(
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   const asking = rows.filter(each => each.announced.asks && each.waitsFor === awaited.approval)
   const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${namesOf(asking)}`
+  const undecided = rows.filter(({ announced }) =>
+    announced.versions.some(each => each.version === version && each.doubt !== undefined)
+  )
+  const standing = undecided.length === 0 ? 'rolling out' : `in doubt at ${namesOf(undecided)}`
   if (!isOver)
     return {
       outcome: 'underWay',
-      summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}${approvals}.`
+      summary: `${name} is ${standing}: it is committed at ${of(committed)}${failures}${approvals}.`
     }
   if (failed.length > committed.length) return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)

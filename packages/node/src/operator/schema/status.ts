@@ -5,6 +5,7 @@ import { replaySchema } from './replay.js'
 import { roundTripSchema } from './round-trip.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
+import { problemSchema } from './problem.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -61,6 +62,7 @@ const marks = {
     .describe('Set if the version has failed, but the peer keeps running or trying it.'),
   isCaught: z.literal(true).optional().describe('Set if a replay has caught the version before its switch.'),
   isExcused: z.literal(true).optional().describe('Set if a signed resume covers the failure or the doubt.'),
+  isUnrehearsed: z.literal(true).optional().describe('Set if the peer has skipped the rehearsal.'),
   needs: z.string().optional().describe('The kind of the wait, such as `config`, if it does not end without a person.')
 }
 
@@ -458,6 +460,7 @@ export const peerStatusSchema = z.object({
     ),
   expiries: z.array(expirySchema).describe('Everything that expires, soonest first. At most 20 members are listed.'),
   problems: z.array(z.string()).describe('Problems that the operator has to solve, one sentence each.'),
+  problemRecords: z.array(problemSchema).optional().describe('The same problems as data. Absent before Instar 0.4.0.'),
   keeps: z.string().optional().describe('Which old code this peer keeps for a member that is behind.'),
   warnings: z
     .array(z.string())

@@ -87,16 +87,10 @@ export class ConfigControl {
   }
 }
 
-/**
- * Returns configuration problems for the status: versions that are blocked because values are missing, and values that the running host has
- * not applied.
- */
-export function configProblems(state: Readonly<PeerState>): string[] {
-  const problems = [...state.versions.values()].flatMap(({ version, neededConfig }) =>
-    neededConfig === undefined ? [] : [`Version ${version} waits for its configuration: ${wholeWords(neededConfig)}`]
-  )
+/** Reports values that the running host has not applied. */
+export function configProblem(state: Readonly<PeerState>): string | undefined {
   const pending = state.host.status === 'up' && state.host.switching === undefined ? whyPending(state) : undefined
-  return pending === undefined ? problems : [...problems, `The service still uses its old configuration. ${pending}`]
+  return pending && `The service still uses its old configuration. ${pending}`
 }
 
 function whyPending(state: Readonly<PeerState>): string | undefined {

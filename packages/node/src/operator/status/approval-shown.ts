@@ -21,7 +21,6 @@ import {
   upgradeWords,
   type PeerState,
   type VersionProgress,
-  isFailurePhase,
   needsRoundTrip,
   obstacleToOrder,
   planSkips
@@ -51,13 +50,14 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
     ...(steps.length === 0 ? [] : [stepWords(steps)])
   ]
   const includes = migrations.join(', then ') || undefined
+  const loss = snapshotRevertOf(state, version)?.effect
   return {
     chainId,
     notes,
     pause,
-    back: back ?? '',
+    back: loss === undefined ? (back ?? '') : 'no rollback brings the newer writes back',
     ...(skips.length > 0 && { skips }),
-    ...defined({ includes, loss: snapshotRevertOf(state, version)?.effect })
+    ...defined({ includes, loss })
   }
 }
 
@@ -76,10 +76,7 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   const isPending = stateOf(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
   if (!isPending || !isAhead(state, progress) || haltOrForkOf(state, version, state.halted.get(version))) return false
   if ((localStopOf(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
-  const isBehindFailure = [...state.versions.values()].some(
-    each => each.version < version && isFailurePhase(each.phase)
-  )
-  if (isBehindFailure && obstacleToOrder(state, 'approve', version) !== undefined) return false
+  if (obstacleToOrder(state, 'approve', version) !== undefined) return false
   const revert = snapshotRevertOf(state, version)
   if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false
   const schedule = termsOf(state, progress)?.schedule

@@ -9,6 +9,7 @@ import {
 } from '@instar/core'
 import { admissionOf, freshUntilMs, rolesToSign, type TrustState } from '@instar/signer'
 import type { ExpiryStatus } from '../schema/status.js'
+import type { ProblemRecord } from '../schema/problem.js'
 
 // The one list of everything that expires. An entry is due a month before it expires, and stays due until a person renews or removes it.
 // The timestamp is different, because each release renews it. It is due only while a version needs it.
@@ -83,16 +84,17 @@ const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {
 }
 
 /** Describes the entries that are due. Entries with the same consequence and remedy share one problem. */
-export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): string[] {
+export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): ProblemRecord[] {
   const due = expiries.filter(each => each.isDue)
   const isPast = ({ expires }: ExpiryStatus): boolean => Date.parse(expires) <= wallMs
   const groups = Map.groupBy(due, each => `${each.kind} ${isPast(each)} ${each.renew}`)
-  return [...groups.values()].flatMap(([first, ...others]) => {
+  return [...groups].flatMap(([subject, [first, ...others]]) => {
     if (first === undefined) return []
     const named = others.slice(0, 3).map(each => each.what)
     const also = named.length === 0 ? '' : `, and then ${named.join(', ')}${others.length > 3 ? ' and more' : ''}`
     const event = `At ${first.expires}, ${first.what} ${isPast(first) ? 'expired' : 'expires'}${also}`
-    return `${event}. From then on, ${consequences[first.kind]}. Run \`${first.renew}\`.`
+    const text = `${event}. From then on, ${consequences[first.kind]}. Run \`${first.renew}\`.`
+    return { code: 'expiry', subject, text }
   })
 }
 

@@ -1,21 +1,12 @@
 import {
   alarmingDoubts,
   alarmingFailures,
-  badVerdictOf,
   deadlineOf,
-  doubtWords,
   stuckPeers,
   type PeerWait,
   firstOf,
-  namePeers,
-  remedyWords,
-  revertMark,
   firstClosed,
   haltOrForkOf,
-  healthGate,
-  isAhead,
-  isFailurePhase,
-  isStopped,
   overdueVersions,
   toIsoTime,
   updateAt,
@@ -25,37 +16,50 @@ import {
   toClause,
   bundlesOfVersion,
   wholeWords,
-  isOffWay
+  isOffWay,
+  adviceHere,
+  admittedPeers,
+  announcedProblems,
+  isLive,
+  isOfOwnChannel,
+  kindOf,
+  problemsHere,
+  type Problem
 } from '@instar/core'
 import type { FetchProgress } from '@instar/network'
-import { revokeCommand } from './silent-peers.js'
-import { channelOption } from './status-words.js'
+import { revokeCommand, noticeableShare } from './silent-peers.js'
+import type { ProblemRecord } from '../schema/problem.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
 
-/** Describes the obstacles to this peer's upgrade that need action from the operator or the authors, one sentence each. With `isOwnOnly`, it leaves out those at other peers. */
-export function heldBackProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
+/** Lists the problems that keep versions from advancing. With `isOwnOnly`, it leaves out those at other peers. */
+export function heldBackProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): ProblemRecord[] {
   const versions = [...state.versions.values(), ...state.update.versions.values()]
-  const ofOthers = () => [
-    ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
-    ...state.log
-      .slice(Math.max(0, state.running - 1))
-      .flatMap(({ version }) => [...failedElsewhere(state, version, now), ...inDoubtElsewhere(state, version, now)])
-  ]
-  return [
-    ...versions.flatMap(progress => inDoubt(state, progress)),
-    ...badVerdict(state),
-    ...versions.flatMap(progress => waitsForPerson(state, progress)),
-    ...(isOwnOnly ? [] : ofOthers()),
+  const problems = [
+    ...problemsHere(state, now).filter(({ code }) => !isOwnOnly || (code !== 'failures' && code !== 'documents')),
     ...versions.flatMap(progress => deadlineNear(state, progress, now, isOwnOnly)),
     ...overdueVersions(state, now)
       .filter(({ version }) => !isOwnOnly || isHeldBackHere(state, version, now))
-      .map(
-        ({ version, sinceMs, reason }) =>
-          `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${toClause(reason)}.`
-      )
+      .map(({ version, sinceMs, reason }): Problem => ({
+        code: 'overdue',
+        version,
+        at: toIsoTime(sinceMs),
+        cause: reason
+      }))
   ]
+  const shared = isOwnOnly ? [] : state.log.slice(Math.max(0, state.running - 1))
+  return [
+    ...problems.filter(each => each.cause !== undefined).map(each => toRecord(state, each)),
+    ...shared.flatMap(({ version }) => troubleElsewhere(state, version, now))
+  ]
+}
+
+/** Adds the words and the remedies to a problem. */
+export function toRecord(state: Readonly<PeerState>, problem: Problem): ProblemRecord {
+  const { code, version, endsByItself = false } = problem
+  const { text, remedies } = adviceHere(state, problem)
+  return { code, version, endsByItself, text, remedies }
 }
 
 /** Whether the cause of a wait lies at this peer, for example in its operator's policy. */
@@ -67,99 +71,57 @@ function isHeldBackHere(state: Readonly<PeerState>, version: number, now: Now): 
 
 /** Reports each bundle that no other peer sends, with the command that adds it. */
 export function bundleProblems(
-  { bundles, log }: Readonly<PeerState>,
+  state: Readonly<PeerState>,
   fetches: ReadonlyMap<string, FetchProgress>
-): string[] {
-  return [...bundles].flatMap(([bundle, { status, cause }]) => {
+): ProblemRecord[] {
+  return [...state.bundles].flatMap(([bundle, { status, cause }]) => {
     const fetch = fetches.get(bundle)
     const isArriving = fetch !== undefined && fetch.done > 0 && fetch.reason === undefined
     const reason = fetch?.isStalled === true ? fetch.reason : wholeWords(cause)
     if (status !== 'fetching' || isArriving || reason === undefined) return []
     const missing = `Bundle ${bundle.slice(0, 12)}… is not here yet: ${toClause(reason)}.`
-    const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
-    if (user === undefined) return missing
-    return `${missing} If no peer has it, run \`instar peer add-bundle <path>\` with the code of version ${user.version}.`
+    const user = state.log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
+    if (user === undefined) return { code: 'download', text: missing }
+    return toRecord(state, { code: 'download', version: user.version, cause: missing })
   })
 }
 
-/** Reports the live peers for which this peer waits, although they make no progress. */
-export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): string[] {
-  const stuck = stuckPeers(state, now, waits)
-  return stuck.slice(0, 1).map(({ version, peer }) => {
+/** Reports the live peers that make no progress: those for which this peer waits, and those whose machine needs a person. */
+export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): ProblemRecord[] {
+  const stuck = stuckPeers(state, now, waits).map(({ version, peer }) => {
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
-    return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${announcedClause(reason)}. Run \`instar why\` there.`
+    return { version, peer, cause: reason }
+  })
+  const members = admittedPeers(state, now).filter(each => isLive(each) && isOfOwnChannel(state, each.announcement))
+  const blocked = members.flatMap(({ announcement: { peer, versions } }) => {
+    const problem = versions.flatMap(announcedProblems).find(each => kindOf(each).blocks)
+    return problem === undefined ? [] : { ...problem, peer }
+  })
+  const found = stuck.length > 0 || blocked.length < noticeableShare * members.length ? stuck : blocked
+  return found.slice(0, 1).map(({ version, cause }) => {
+    const code = found === stuck ? 'stuckElsewhere' : 'blockedElsewhere'
+    const peers = found.flatMap(each => (each.version === version ? each.peer : []))
+    return toRecord(state, { code, version, peers, cause: announcedClause(wholeWords(cause)) })
   })
 }
 
-/** The kinds of wait that need a person, and for which the status has no problem with more details. */
-const plainWaits: ReadonlySet<string> = new Set(['rehearsal', 'schedule', 'pause', 'settled', 'window', 'verdict'])
-
-function waitsForPerson(
-  { announced, log }: Readonly<PeerState>,
-  { version, reason, isUpdate }: VersionProgress
-): string[] {
-  const { needs = '' } =
-    (isUpdate ? announced?.updates : announced)?.versions.find(each => each.version === version) ?? {}
-  if (!plainWaits.has(needs)) return []
-  return [
-    `Version ${version} waits here: ${toClause(wholeWords(reason) ?? 'no cause is known')}. ${remedyWords(needs, log, version)}.`
-  ]
-}
-
-function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[] {
-  // No answer of the operator would let a halted version go on.
-  if (progress.phase !== 'trial' && haltOrForkOf(state, progress.version) !== undefined) return []
-  const words = doubtWords(state, progress)
-  return words === undefined ? [] : [`Version ${progress.version} is ${wholeWords(words)}.`]
-}
-
-function badVerdict(state: Readonly<PeerState>): string[] {
-  const bad = badVerdictOf(state)
-  if (bad === undefined) return []
-  const { version, cause } = bad
-  return [
-    `Version ${version} is committed here, and then failed with real calls: ${toClause(wholeWords(cause))}. This ends when the figures recover. Release a repair, or run \`instar revert${channelOption(state)}\`. If you have removed the cause, \`instar resume --local ${version}\` counts the calls anew. If the figures are normal, \`instar peer approve ${version}\` accepts them.`
-  ]
-}
-
-/** Reports a version that is blocked at this peer because too many other peers have left it (§1). */
-function stoppedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
-  const { version, phase } = progress
-  const isPending = isAhead(state, progress) ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
-  const gate = isPending ? healthGate(state, version, now, progress) : undefined
-  if (gate === undefined || gate.open || gate.cause.kind === 'failures') return []
-  return [`Version ${version} is blocked at this peer: ${toClause(gate.reason)}.`]
-}
-
-/** Reports a roll-out that has failed or is paused. Every peer reports it, even one that has committed the version. */
-function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
+/** Reports a roll-out that has failed, or that a doubt holds. Every peer reports it, even one that has committed the version. */
+function troubleElsewhere(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
   // The peers that wait for an update of Instar report its failures.
-  const isReported = !isOffWay(state, version) && updateAt(state.log, version) === undefined
-  const peers = isReported ? alarmingFailures(state, version, now) : []
-  const [first] = firstOf(peers, 1)
-  if (first === undefined) return []
-  const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
-  // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
-  const repair = announced?.failsCalls === true ? `a repair with \`--supersedes ${version}\`` : 'a repair'
-  const next =
-    state.halted.get(version)?.reason.startsWith(revertMark) === true
-      ? 'The version is reverted, and the next release supersedes it.'
-      : `Release ${repair}, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
-  return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. ${next}`
-  ]
-}
-
-/** Reports a trial in doubt at other peers, while it holds the roll-out. */
-function inDoubtElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
-  const isOver = isOffWay(state, version) || haltOrForkOf(state, version) !== undefined
-  const peers = isOver || updateAt(state.log, version) !== undefined ? [] : alarmingDoubts(state, version, now)
-  const [first] = firstOf(peers, 1)
-  if (first === undefined) return []
-  const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
-  return [
-    `Version ${version} is in doubt at ${namePeers(peers)}, so later waves wait: ${announcedClause(announced?.doubt)}. Release a repair, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`.`
-  ]
+  if (isOffWay(state, version) || updateAt(state.log, version) !== undefined) return []
+  const failed = alarmingFailures(state, version, now)
+  const inDoubt = haltOrForkOf(state, version) === undefined ? alarmingDoubts(state, version, now) : []
+  return [failed, inDoubt].flatMap(peers =>
+    firstOf(peers, 1).map(first => {
+      const there = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
+      if (peers === inDoubt)
+        return toRecord(state, { code: 'doubtElsewhere', version, peers, cause: announcedClause(there?.doubt) })
+      const code = there?.failsCalls === true ? 'failsCallsElsewhere' : 'failedElsewhere'
+      const record = toRecord(state, { code, version, peers, cause: announcedClause(there?.reason) })
+      const text = `${record.text} If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+      return record.remedies?.length === 0 ? record : { ...record, text }
+    })
+  )
 }
 
 /** Keeps another peer's reason from posing as this peer's advice, which has its own sentences and marks commands with backticks. */
@@ -168,17 +130,15 @@ function announcedClause(reason = 'no cause is known'): string {
 }
 
 /** Warns that a pending upgrade is near its deadline, and explains what will happen at the deadline (R16). */
-function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now: Now, isOwnOnly: boolean): string[] {
+function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now: Now, isOwnOnly: boolean): Problem[] {
   const deadline = deadlineOf(state, progress, now)
   if (deadline === undefined) return []
   const { version, atMs, then, needsApproval } = deadline
   const leftMs = atMs - now.wallMs
   // After the deadline, `overdueVersions` reports the upgrade.
   if (leftMs <= 0 || leftMs > warningMs) return []
-  if (needsApproval)
-    return [
-      `Version ${version} is due here by ${toIsoTime(atMs)}, and needs your approval: \`instar peer approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
-    ]
+  const details = { version, at: toIsoTime(atMs), cause: then }
+  if (needsApproval) return [{ code: 'due', ...details }]
   const { phase, readyMs = now.wallMs } = progress
   // Warn only after half of the time until the deadline has passed, so that a short deadline does not cause an immediate warning.
   if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
@@ -186,7 +146,5 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
   if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
   if (isOwnOnly && !isHeldBackHere(state, version, now)) return []
-  return [
-    `Version ${version} still waits here, and its deadline is near. At ${toIsoTime(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar halt --local ${version}\` keeps it waiting.`
-  ]
+  return [{ code: 'deadlineNear', ...details, endsByItself: true }]
 }

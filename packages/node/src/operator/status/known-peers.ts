@@ -216,11 +216,11 @@ function briefly(peer: NeighbourStatus): NeighbourStatus {
 export function marksOf(
   { resumed }: Readonly<PeerState>,
   announced: ShownVersion
-): Pick<VersionStatus, 'hasFailed' | 'isCaught' | 'isExcused' | 'needs'> {
-  const { version, hasFailed, isCaught, needs, doubt, afterResume } = announced
+): Pick<VersionStatus, 'hasFailed' | 'isCaught' | 'isExcused' | 'isUnrehearsed' | 'needs'> {
+  const { version, hasFailed, isCaught, isUnrehearsed, needs, doubt, afterResume } = announced
   const isOld = resumed.has(version) && afterResume !== resumed.get(version)
   const isExcused = announced.isExcused ?? ((isOld && (reportsFailure(announced) || doubt !== undefined)) || undefined)
-  return defined({ hasFailed, isCaught, isExcused, needs })
+  return defined({ hasFailed, isCaught, isExcused, isUnrehearsed, needs })
 }
 
 function neighbourStatus(

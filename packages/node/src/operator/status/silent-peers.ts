@@ -13,12 +13,13 @@ import {
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { failureWords } from '@instar/rpc'
+import { toProblems, type ProblemRecord } from '../schema/problem.js'
 
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network.
 
-/** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
-const silentShare = 0.01
+/** Silent or blocked peers that hold up nothing are reported only if they make up at least this fraction of the admitted peers. */
+export const noticeableShare = 0.01
 
 /** Whether a peer has been silent for longer than a quick restart takes. Only then is its silence a problem. */
 export function isLost({ config }: Readonly<PeerState>, entry: RosterEntry, now: Now): boolean {
@@ -32,24 +33,29 @@ export function silenceProblems(
   contacts: Contacts,
   { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] },
   { isOwnOnly = false } = {}
-): string[] {
+): ProblemRecord[] {
   const { failures } = contacts
   if (!hasJoined(state))
     return failures === undefined || !(contacts.aloneSinceMs !== undefined || waitsForTicketPeer(state))
       ? []
-      : [`This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}`]
+      : toProblems({ alone: `This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}` })
   const admitted = [...state.roster.values()].filter(entry => isAdmitted(state, entry, now))
   const silent: Silent = new Map()
   for (const entry of admitted)
     if (isLost(state, entry, now)) silent.set(entry.announcement.peer, now.wallMs - silentForMs(entry, now.monoMs))
   // If few peers are reachable, the fault is probably local. Do not suggest declaring the others gone.
-  if (contacts.aloneSinceMs !== undefined) return aloneProblem(state, admitted, now, contacts)
+  if (contacts.aloneSinceMs !== undefined) return toProblems({ alone: aloneProblem(state, admitted, now, contacts) })
   if (isOwnOnly) return []
   const unreached = [...silent.keys()]
   if (unreached.length > (admitted.length + 1) / 2)
-    return [`This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`]
+    return toProblems({
+      cutOff: `This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`
+    })
   const awaited = [...waitProblem(state, waits, silent), ...needProblem(needs, silent)]
-  return [...awaited.map(({ words }) => words), ...countProblem(admitted, silent, awaited)]
+  return [...awaited, ...countProblem(admitted, silent, awaited)].map(({ peers, ...rest }) => ({
+    ...rest,
+    subject: namePeers(peers)
+  }))
 }
 
 const checkAdvice = "Check this machine's connection, and whether those peers run."
@@ -57,9 +63,8 @@ const checkAdvice = "Check this machine's connection, and whether those peers ru
 /** Maps the id of each silent admitted peer to the start of its silence, by the wall clock. */
 type Silent = Map<string, number>
 
-interface Awaited {
+interface Awaited extends ProblemRecord {
   readonly peers: readonly string[]
-  readonly words: string
 }
 
 function aloneProblem(
@@ -75,17 +80,22 @@ function aloneProblem(
   return [`This peer reaches no other peer since ${since(aloneSinceMs)}${tried}. It keeps trying. ${checkAdvice}`]
 }
 
-function waitProblem({ versions }: Readonly<PeerState>, waits: readonly PeerWait[], silent: Silent): Awaited[] {
+function waitProblem(
+  { versions, announced }: Readonly<PeerState>,
+  waits: readonly PeerWait[],
+  silent: Silent
+): Awaited[] {
   const held = waits.filter(({ peer }) => silent.has(peer))
   const [first] = held
   if (first === undefined) return []
   const { version } = first
   const peers = held.map(({ peer }) => peer)
   const isRehearsed = versions.get(version)?.phase !== 'rehearsing'
-  const here = isRehearsed ? `, \`instar peer approve ${version} --now\` at this peer alone` : ''
+  const isBlocked = announced?.versions.some(each => each.version === version && each.isBlocked)
+  const here = isRehearsed && !isBlocked ? `, \`instar peer approve ${version} --now\` at this peer alone` : ''
   const untilMs = Math.max(...held.map(each => each.untilMs))
-  const words = `Version ${version} waits here for ${silentWords(peers, silent)} The wait ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now at every peer${here}.`
-  return [{ peers, words }]
+  const text = `Version ${version} waits here for ${silentWords(peers, silent)} The wait ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now at every peer${here}.`
+  return [{ code: 'waitsForSilent', version, peers, text }]
 }
 
 function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
@@ -102,19 +112,18 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
       : `Versions ${first.version} to ${last.version} are still served here for`
   const end =
     untilMs === Infinity ? 'That lasts until every member has upgraded' : `That ends at ${until(untilMs)} at the latest`
-  const words = `${versions} ${silentWords(peers, silent)} ${end}. ${admissionCommand('gone', peers)} ends it now.`
-  return [{ peers, words }]
+  const text = `${versions} ${silentWords(peers, silent)} ${end}. ${admissionCommand('gone', peers)} ends it now.`
+  return [{ code: 'servesSilent', peers, text }]
 }
 
-function countProblem(admitted: readonly RosterEntry[], silent: Silent, awaited: readonly Awaited[]): string[] {
-  if (silent.size < Math.max(1, silentShare * admitted.length)) return []
+function countProblem(admitted: readonly RosterEntry[], silent: Silent, awaited: readonly Awaited[]): Awaited[] {
+  if (silent.size < Math.max(1, noticeableShare * admitted.length)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
   const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
-  return [
-    `This peer cannot reach ${silentWords(peers, silent)} If ${theyDo} not come back, ${admissionCommand('gone', peers)} stops the other peers from waiting.`
-  ]
+  const text = `This peer cannot reach ${silentWords(peers, silent)} If ${theyDo} not come back, ${admissionCommand('gone', peers)} stops the other peers from waiting.`
+  return [{ code: 'silent', peers, text }]
 }
 
 function silentWords(peers: readonly string[], silent: Silent): string {

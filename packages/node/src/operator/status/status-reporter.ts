@@ -28,7 +28,7 @@ import type { Engine } from '../../engine/engine.js'
 import type { PeerConfiguration } from '../settings/options.js'
 import type { Performer } from '../../engine/perform.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
-import { configProblems } from '../settings/config-control.js'
+import { configProblem } from '../settings/config-control.js'
 import type { ConfigFile } from '../settings/config-file.js'
 import { timerProblems } from './timer-status.js'
 import { EventFeed } from './event-feed.js'
@@ -41,6 +41,7 @@ import { statusOf, type StatusSources } from './status.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
 import { tooOldProblem } from './updates-shown.js'
+import { toProblems } from '../schema/problem.js'
 
 export interface StatusReporterInit {
   readonly config: PeerConfiguration
@@ -118,6 +119,7 @@ export class StatusReporter {
       ...init.programs.warnings,
       ...sharedDatabaseWarnings(init.serviceConfig.values)
     ]
+    const installation = installationProblem() ?? init.unreadable.problem()
     const sources: StatusSources = {
       network: config.network,
       isOwnOnly,
@@ -150,24 +152,27 @@ export class StatusReporter {
       setAside: this.#setAside(),
       callsPerVersion: rpc.received.perVersion(),
       problems: [
-        init.audit.problem,
-        trust.problem(),
-        host.broken()?.message,
-        problem,
-        init.renewal?.status().problem,
-        clock === undefined ? undefined : clockProblem(clock),
-        init.run.problem(),
-        installationProblem() ?? init.unreadable.problem() ?? tooOldProblem(engine.state),
-        init.watchdog.problem,
-        ...init.endpoints.problems,
-        init.memberCalls.problem,
-        init.notifier?.problem,
-        ...outboxProblems(hostStats?.outbox),
-        ...expiryProblems(isOwnOnly ? ownExpiries : expiries, wallMs()),
-        ...(isOwnOnly ? [] : unsignedProblems(trust.state(), engine.state)),
-        ...timerProblems(engine),
-        ...configProblems(engine.state),
-        ...admissionProblems(admission, engine.state, readNow())
+        ...toProblems({
+          audit: init.audit.problem,
+          documentsRefused: trust.problem(),
+          hostBroken: host.broken()?.message,
+          storage: problem,
+          renewal: init.renewal?.status().problem,
+          clock: clock === undefined ? undefined : clockProblem(clock),
+          duplicate: init.run.problem(),
+          unready: init.watchdog.problem,
+          endpoint: init.endpoints.problems,
+          memberCalls: init.memberCalls.problem,
+          notify: init.notifier?.problem,
+          outbox: outboxProblems(hostStats?.outbox),
+          unsigned: isOwnOnly ? [] : unsignedProblems(trust.state(), engine.state),
+          timers: timerProblems(engine),
+          oldConfig: configProblem(engine.state),
+          admission: admissionProblems(admission, engine.state, readNow()),
+          installation
+        }),
+        installation === undefined ? tooOldProblem(engine.state) : undefined,
+        ...expiryProblems(isOwnOnly ? ownExpiries : expiries, wallMs())
       ].filter(each => each !== undefined),
       banned: overlay.banned(),
       fetches: init.performer.fetches,

@@ -9,10 +9,7 @@ import {
   stateOf,
   supersederOf,
   type Phase,
-  type VersionLog,
-  ownChannel,
-  usesChannels,
-  type PeerState
+  type VersionLog
 } from '@instar/core'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
@@ -20,11 +17,11 @@ import type { PeerStatus, VersionStatus } from '../schema/status.js'
 export const untestedWords = 'no call has tested it yet, or too few for a verdict'
 
 /** Describes the progress of a version at this peer, and why it waits. Empty if its state says it all. */
-export function versionWords({ phase, reason, progress, trial }: VersionStatus): string {
+export function versionWords({ phase, reason, code, progress, trial }: VersionStatus): string {
   return [
-    stateOf(phase) === 'upgrading' && progress?.done === undefined ? undefined : progressWords(progress),
+    progressWords(progress),
     trial === undefined ? undefined : trialSummary(trial),
-    detailOf({ phase, reason })
+    detailOf({ phase, reason, code })
   ]
     .filter(text => text !== undefined)
     .join(': ')
@@ -39,11 +36,10 @@ export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly
 /** Returns the text beside a state. Undefined if the state says it all. */
 export function detailOf({
   phase,
-  reason
-}: {
-  readonly phase: Phase
-  readonly reason?: string | undefined
-}): string | undefined {
+  reason,
+  code
+}: Pick<VersionStatus, 'phase' | 'reason' | 'code'>): string | undefined {
+  if (phase === 'rollingBack' && code === 'rollbackFailed') return `not rolled back: ${reason}`
   const state = stateOf(phase)
   if (reason !== undefined) return state === 'failed' ? `${phaseWords(phase)}: ${reason}` : reason
   return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : phaseWords(phase)
@@ -56,13 +52,9 @@ export function supersededWords(log: VersionLog, version: number, channel?: stri
   return `${entryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
 }
 
-/** Returns the option with which an author's command reaches this peer's channel. Empty in a network without channels. */
-export function channelOption(state: Readonly<PeerState>): string {
-  return usesChannels(state) && !state.isWithoutService ? ` --channel ${ownChannel(state)}` : ''
-}
-
 function progressWords(progress: VersionStatus['progress']): string | undefined {
-  if (progress?.done === undefined) return progress?.stage
+  // The stages of a switch or a rehearsal are internal names, so they appear only with a count.
+  if (progress?.done === undefined) return progress?.stage === 'downloading' ? progress.stage : undefined
   const { stage, done, total, bytes, share, leftMs } = progress
   if (stage === 'downloading') return downloadWords(progress)
   if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`

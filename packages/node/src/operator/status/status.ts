@@ -30,9 +30,7 @@ import {
   servedRange,
   trialReport,
   classAt,
-  isRollbackRefused,
   refusedVersion,
-  phaseWords,
   toClause,
   bundlesOfVersion,
   updateAt,
@@ -51,7 +49,8 @@ import {
   channelWaitOf,
   isOfOtherChannel,
   ownChannel,
-  skipReason
+  skipReason,
+  obstacleToApproval
 } from '@instar/core'
 import type { CallRecord } from '@instar/gateway'
 import { fallbackProblems } from '@instar/program'
@@ -72,10 +71,11 @@ import { marksOf, surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
-import { supersededWords, phaseForUsers, channelOption } from './status-words.js'
+import { supersededWords, phaseForUsers } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
-import { runsShown, shownVersions, updateProblems } from './updates-shown.js'
+import { runsShown, shownVersions } from './updates-shown.js'
 import { awaitedApprovalOf } from './approval-shown.js'
+import { toProblems, type ProblemRecord } from '../schema/problem.js'
 
 /** The status data that comes from outside the core. */
 export interface StatusSources {
@@ -98,7 +98,7 @@ export interface StatusSources {
   readonly warnings?: PeerStatus['warnings']
   readonly setAside?: PeerStatus['setAside']
   readonly callsPerVersion: Readonly<Record<string, CallCounts>>
-  readonly problems: readonly string[]
+  readonly problems: readonly ProblemRecord[]
   readonly banned: readonly BannedPeer[]
   readonly fetches: ReadonlyMap<string, FetchProgress>
   readonly callers: CallRecord
@@ -122,6 +122,12 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
   const needed = neededVersions(state, now, from.callers, held.needs)
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
   const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
+  const problemRecords = [
+    ...problemsOf(state, from, now),
+    ...(from.isOwnOnly ? [] : stuckPeerProblems(state, now, held.waits)),
+    ...silenceProblems(state, now, from.contacts, held, from),
+    ...stopProblems(state, from.trust, from)
+  ]
   return {
     peer: config.peer,
     ...defined({ name: config.name }),
@@ -167,16 +173,8 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...defined({ endpoints: from.endpoints }),
     ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
     ...others,
-    problems: [
-      ...problemsOf(state, from, now),
-      ...fallbackProblems(state),
-      ...updateProblems(state, from),
-      ...heldBackProblems(state, now, from),
-      ...groupProblems(state, now, from),
-      ...(from.isOwnOnly ? [] : stuckPeerProblems(state, now, held.waits)),
-      ...silenceProblems(state, now, from.contacts, held, from),
-      ...stopProblems(state, from.trust, from)
-    ],
+    problems: problemRecords.map(each => each.text),
+    problemRecords,
     ...defined({ banned: from.banned.length === 0 ? undefined : from.banned.slice(0, bannedShownMax).map(toBanned) }),
     callsPerVersion: { ...from.callsPerVersion }
   }
@@ -239,10 +237,15 @@ export function shownPhase(
   }
   const { log, running } = state
   const failure = isDownWithOld(state, version) ? cause : undefined
+  // The reason names an approval, which the peer would refuse behind a version that it cannot skip.
+  const obstacle = reasonCodeOf(reason) === 'approval' ? obstacleToApproval(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running ? supersededWords(log, version, ownChannel(state)) : undefined
   return replaced === undefined
-    ? { phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }), reason: wholeWords(failure ?? reason ?? cause) }
+    ? {
+        phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }),
+        reason: wholeWords(failure ?? obstacle ?? reason ?? cause)
+      }
     : { phase: 'superseded', reason: replaced }
 }
 
@@ -314,66 +317,27 @@ function crashLoopStatus(state: Readonly<PeerState>, now: Now): Pick<HostStatus,
   return defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
 }
 
-function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): string[] {
-  const problems = [...from.problems]
-  if (state.damage !== undefined) problems.push(state.damage)
-  if (from.isRefused)
-    problems.push(
-      `The network is private, and its members send this peer no releases: it is not admitted, has expired, or was revoked. Ask the authors for \`instar member admit ${state.config.peer} --keys <dir>\`.`
-    )
-  else if (!hasJoined(state)) problems.push(whyNotJoined(state, now))
-  const { host } = state
+function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): ProblemRecord[] {
+  const { host, damage, config } = state
+  const ofVersions = heldBackProblems(state, now, from)
   const refused = refusedVersion(state)
-  if (refused !== undefined) problems.push(refused.words)
-  const loop = crashLoopOf(state, now.monoMs)
-  if (loop !== undefined) {
-    const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
-    problems.push(
-      `Version ${state.running} is ${standing}, and ${wholeWords(crashLoopWords(loop))}. Release a repair, or run \`instar revert${channelOption(state)}\`.`
-    )
-  }
-  if (host.status === 'down' && host.lastError !== undefined && wholeWords(host.lastError) !== wholeWords(loop?.cause))
-    problems.push(
-      `The ${host.lastError.process === undefined ? 'host process' : `process ${host.lastError.process}`} is not running: ${wholeWords(host.lastError)}`
-    )
-  problems.push(...bundleProblems(state, from.fetches))
-  for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
-    if (version > state.running && leftOut === 'untilUpgrade')
-      problems.push(
-        `Version ${version} is not served here until the upgrade, because its simulation object keeps failing.`
-      )
-    if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
-      const next = state.halted.has(version)
-        ? 'Its authors have stopped it, so wait for their next release.'
-        : `\`instar resume --local ${version}\` tries it again.`
-      problems.push(
-        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(wholeWords(cause) ?? 'no cause is known')}. ${next}`
-      )
-    } else if (
-      phase === 'rollingBack' &&
-      (attempt > 0 || (typeof reason === 'object' && reason.code === 'rollbackFailed'))
-    ) {
-      const help = isRollbackRefused(state)
-        ? ` The peer has given up, and keeps running it. Release a version with \`--supersedes ${version}\`, or try again with \`instar resume --local ${version}\`.`
-        : ''
-      problems.push(
-        `Version ${version} cannot be rolled back here: ${toClause(wholeWords(reason ?? cause) ?? 'no cause is known')}.${help}`
-      )
-    } else if (trial?.outage?.silent !== undefined) {
-      problems.push(
-        `Version ${version} is on trial here, and its database ${trial.outage.silent} does not answer, even with the program stopped. Bring the database back; the trial then begins afresh. \`instar peer approve ${version}\` starts the program without waiting.`
-      )
-    } else if (trial?.failure !== undefined) {
-      problems.push(
-        `Version ${version} is on trial here and failed: ${wholeWords(trial.failure)}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`
-      )
-    } else if (lack !== undefined) {
-      problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)
-    } else if (phase === 'waiting' && cause !== undefined) {
-      problems.push(`The last attempt to upgrade to version ${version} failed: ${wholeWords(cause)}`)
-    }
-  }
-  return problems
+  const isNamed = ofVersions.some(each => each.code === 'steps' && each.version === refused?.version)
+  const error = host.status === 'down' ? host.lastError : undefined
+  const isDown = error !== undefined && wholeWords(error) !== wholeWords(crashLoopOf(state, now.monoMs)?.cause)
+  const process = error?.process === undefined ? 'host process' : `process ${error.process}`
+  const shutOut = `The network is private, and its members send this peer no releases: it is not admitted, has expired, or was revoked. Ask the authors for \`instar member admit ${config.peer} --keys <dir>\`.`
+  return [
+    ...from.problems,
+    ...toProblems({
+      damage,
+      ...(from.isRefused ? { shutOut } : !hasJoined(state) && { notJoined: whyNotJoined(state, now) }),
+      ...(isDown && { hostDown: `The ${process} is not running: ${wholeWords(error)}` })
+    }),
+    ...(refused === undefined || isNamed ? [] : [{ code: 'refused', version: refused.version, text: refused.words }]),
+    ...bundleProblems(state, from.fetches),
+    ...ofVersions,
+    ...toProblems({ fallback: fallbackProblems(state), group: groupProblems(state, now, from) })
+  ]
 }
 
 function whyNotJoined(state: Readonly<PeerState>, now: Now): string {

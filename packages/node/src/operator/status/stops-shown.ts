@@ -18,6 +18,8 @@ import {
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
 import { isOutdatedUpdate } from './updates-shown.js'
+import type { ProblemRecord } from '../schema/problem.js'
+import { toRecord } from './held-back.js'
 
 type Stops = Pick<TrustStatus, 'forks' | 'forkSides' | 'halts' | 'decisions'>
 
@@ -41,10 +43,12 @@ export function stopsOf(trust: TrustState): Stops {
 }
 
 /** Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, only a halt of the running code counts. */
-export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOnly = false } = {}): string[] {
+export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOnly = false } = {}): ProblemRecord[] {
   const diverged = divergedAt(state)
   const own = [
-    ...(diverged === undefined ? [] : [`This peer is diverged: ${divergedWords(state, diverged)}.`]),
+    ...(diverged === undefined
+      ? []
+      : [{ code: 'diverged', text: `This peer is diverged: ${divergedWords(state, diverged)}.` }]),
     ...missingUpgrades(state),
     ...missedReleases(state)
   ]
@@ -56,7 +60,7 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOn
   return [
     ...own,
     ...flawedRepairs(state),
-    ...stops.forks.map(version => forkProblem(version, stops)),
+    ...stops.forks.map(version => ({ code: 'forked', version, text: forkProblem(version, stops) })),
     ...stops.halts
       .filter(
         ({ version }) =>
@@ -72,39 +76,36 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOn
  * Reports a version that supersedes a faulty version but leaves some peers without an upgrade path (§4). Instar never signs such a version,
  * but other tools might.
  */
-function flawedRepairs({ log }: Readonly<PeerState>): string[] {
+function flawedRepairs({ log }: Readonly<PeerState>): ProblemRecord[] {
   return log.flatMap(({ version, descriptor }) => {
     const flaw = descriptor.supersedes.length === 0 ? undefined : flawInHistory(log.slice(0, version - 1), descriptor)
-    return flaw === undefined
-      ? []
-      : [
-          `Version ${version} does not give every peer a valid upgrade path: ${flaw}. Its authors have to publish another one that supersedes it.`
-        ]
+    const text = `Version ${version} does not give every peer a valid upgrade path: ${flaw}. Its authors have to publish another one that supersedes it.`
+    return flaw === undefined ? [] : { code: 'flawedRepair', version, text }
   })
 }
 
-function missingUpgrades(state: Readonly<PeerState>): string[] {
+function missingUpgrades(state: Readonly<PeerState>): ProblemRecord[] {
   const { log, running } = state
   return log
     .filter(({ version }) => isLeftBehind(state, version) && !isOffWay(state, version))
     .flatMap(({ version }) => {
       const revert = snapshotRevertOf(state, version)
       if (revert === undefined && lacksConsent(state, version)) return []
-      if (revert === undefined)
-        return `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
+      if (revert === undefined) return toRecord(state, { code: 'noUpgrade', version })
       const help =
         revert.hasSnapshot === false ? ' Ask the authors for `instar revert --on current`, or for a repair.' : ''
-      return `Version ${version} reverts version ${running}: ${revert.reason}.${help}`
+      const text = `Version ${version} reverts version ${running}: ${revert.reason}.${help}`
+      return { code: 'notReverted', version, text }
     })
 }
 
 /** The operator has chosen to wait for the channel. The wait is a problem once the peer misses newer releases. */
-function missedReleases(state: Readonly<PeerState>): string[] {
+function missedReleases(state: Readonly<PeerState>): ProblemRecord[] {
   const [wait, channel] = [channelWaitOf(state), ownChannel(state)]
   if (wait === undefined || (newestOf(state.log, channel) ?? 0) < state.running) return []
-  return [
-    `Releases pass this peer by: ${wait}. Ask the authors for a release with \`--channel ${channel} --from ${state.running}\`, or return to the previous channel.`
-  ]
+  const options = `--channel ${channel} --from ${state.running}`
+  const text = `Releases pass this peer by: ${wait}. Ask the authors for a release with \`${options}\`, or return to the previous channel.`
+  return [{ code: 'passedBy', text, remedies: [{ command: `instar release ${options}`, from: state.running }] }]
 }
 
 function forkProblem(version: number, { forkSides }: Stops): string {
@@ -118,8 +119,9 @@ function forkProblem(version: number, { forkSides }: Stops): string {
 function haltProblem(
   state: Readonly<PeerState>,
   { version, unload, reason, at, signedBy }: Stops['halts'][number]
-): string {
-  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${toClause(reason)}. ${haltEffect(state, version)}`
+): ProblemRecord {
+  const text = `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${toClause(reason)}. ${haltEffect(state, version)}`
+  return { code: 'halted', version, text }
 }
 
 /** Says what the halt of a version means for this peer. */

@@ -9,12 +9,10 @@ import {
   newProgress,
   pendingUpdates,
   publishedUpdates,
-  toClause,
   updateAt,
   updateProgressIn,
   updateStopOf,
   versionInUse,
-  wholeWords,
   hasJoined,
   hasService,
   type AnnouncementContent,
@@ -27,6 +25,7 @@ import {
   supersederOf,
   getsVersion
 } from '@instar/core'
+import type { ProblemRecord } from '../schema/problem.js'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
 export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
@@ -91,26 +90,8 @@ export function isOutdatedUpdate(log: VersionLog, version: number): boolean {
   return updateAt(log, version) !== undefined && publishedUpdates(log).at(-1)?.version !== version
 }
 
-/** Reports the updates that have failed at this peer, are paused, or cannot be installed on this machine. */
-export function updateProblems({ update, config }: Readonly<PeerState>, { isOwnOnly = false } = {}): string[] {
-  if (config.updates === undefined) return []
-  const all = [...update.versions.values()]
-  const newestBegun = Math.max(
-    ...all.filter(({ phase }) => phase !== 'known' && !isStopped(phase)).map(each => each.version)
-  )
-  return all.flatMap(({ version, phase, cause, reason, wait }) => {
-    const name = `The update of Instar in version ${version}`
-    if (version < newestBegun) return []
-    if (isFailurePhase(phase))
-      return `${name} has failed here: ${toClause(wholeWords(cause) ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
-    if (wait?.kind === 'failures' && !isOwnOnly)
-      return `${name} waits: ${wholeWords(reason)}. Release another update, or go on with \`instar resume ${version}\`.`
-    return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${wholeWords(cause)}.` : []
-  })
-}
-
 /** Reports a version that needs a newer Instar, unless the peer is about to install an update. */
-export function tooOldProblem(state: Readonly<PeerState>): string | undefined {
+export function tooOldProblem(state: Readonly<PeerState>): ProblemRecord | undefined {
   const release = committedRelease(state)
   const [running, channel] =
     state.lineage === undefined ? [0, channelToJoin(state)] : [state.running, ownChannel(state)]
@@ -120,5 +101,6 @@ export function tooOldProblem(state: Readonly<PeerState>): string | undefined {
     return undefined
   const updatesItself = state.config.updates !== undefined && hasJoined(state)
   const remedy = updatesItself ? ', or ask the authors to publish it with `instar release --instar <archive>`' : ''
-  return `Version ${needed.version} needs Instar ${needed.runtime}, and this peer runs ${release}: install the newer Instar here${remedy}.`
+  const text = `Version ${needed.version} needs Instar ${needed.runtime}, and this peer runs ${release}: install the newer Instar here${remedy}.`
+  return { code: 'tooOld', version: needed.version, text }
 }

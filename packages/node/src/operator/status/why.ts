@@ -41,7 +41,8 @@ import {
   versionBefore,
   followsSkip,
   planSkips,
-  rollbackTargetOf
+  rollbackTargetOf,
+  obstacleToApproval
 } from '@instar/core'
 import type { Fault } from '@instar/host'
 import { fallbackReason } from '@instar/program'
@@ -190,7 +191,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
   for (let earlier = state.running; earlier < version; earlier++) {
     const progress = state.versions.get(earlier)
     if (progress === undefined || progress.phase === 'committed' || isOffWay(state, earlier)) continue
-    if (planSkips(state, version).get(earlier) === version)
+    if (planSkips(state, version).get(earlier) === version && obstacleToApproval(state, version) === undefined)
       return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
     if (hasFailed || serviceHaltOf(state, earlier) !== undefined)

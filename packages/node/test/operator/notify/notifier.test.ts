@@ -56,8 +56,25 @@ it('gives up an event that always fails, and counts it in the next one', async (
 
 it('reports a problem once, although its figures change and it has a short gap', () => {
   const [news, reported] = [new ProblemNews({ beginMs: 2, endMs: 3 }), nothingReported()]
-  const clock = (words: string) => [`The clock is ${words} ahead: set it.`]
-  const lists = [['A moment.'], clock('5 s'), clock('6 s'), clock('1 min 7 s'), [], clock('2 min'), [], [], [], []]
+  const clock = (words: string) => [{ code: 'clock', text: `The clock is ${words} ahead: set it.` }]
+  const lists = [
+    [{ code: 'other', text: 'A moment.' }],
+    clock('5 s'),
+    clock('6 s'),
+    clock('1 min 7 s'),
+    [],
+    clock('2 min'),
+    [],
+    [],
+    [],
+    []
+  ]
   const events = lists.flatMap((problems, ms) => news.of(problems, reported, ms).map(({ event }) => `${ms} ${event}`))
   expect(events).toEqual(['3 problemBegan', '9 problemEnded'])
+})
+
+it('does not repeat a problem that Instar 0.3.0 has reported', () => {
+  const text = 'The clock is 5 s ahead: set it.'
+  const reported = { ...nothingReported(), problems: { 'The clock is # ahead': text } }
+  expect(new ProblemNews({ beginMs: 0, endMs: 0 }).of([{ code: 'clock', text }], reported, 0)).toEqual([])
 })

@@ -19,7 +19,7 @@ test('the reason of another peer adds neither a command nor a sentence to a prob
   const [problem] = stuckPeerProblems(peer.state as unknown as PeerState, peer.now, [
     { version: 2, peer: liar.peer, untilMs: 0 }
   ])
-  expect(problem).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
+  expect(problem?.text).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
 })
 
 test('an unmarked member of a private network has no problem because a version has failed at other members', () => {
@@ -32,6 +32,6 @@ test('an unmarked member of a private network has no problem because a version h
   }
   for (const name of ['anna', 'ben']) hear(peer, claim(peer, name, 2, 'failed'), certificate)
   const state = peer.state as unknown as PeerState
-  expect(heldBackProblems(state, peer.now).join()).toContain('Version 2 has failed at')
+  expect(heldBackProblems(state, peer.now)[0]?.text).toContain('Version 2 has failed at')
   expect(heldBackProblems(state, peer.now, { isOwnOnly: true })).toEqual([])
 })

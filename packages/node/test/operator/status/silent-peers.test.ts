@@ -39,19 +39,21 @@ function lost({ roster }: PeerState, count: number, agoMs: number): Contacts {
 
 const nothing = { waits: [], needs: [] }
 
+const textsOf = (...given: Parameters<typeof silenceProblems>) => silenceProblems(...given).map(each => each.text)
+
 test('a silent peer is a problem after half a minute, but not during a short restart', () => {
   const state = stateOf(3)
-  expect(silenceProblems(state, now, lost(state, 1, 10 * second), nothing)).toEqual([])
-  expect(silenceProblems(state, now, lost(state, 1, 45 * second), nothing, { isOwnOnly: true })).toEqual([])
-  expect(silenceProblems(state, now, lost(state, 1, 45 * second), nothing)).toEqual([
+  expect(textsOf(state, now, lost(state, 1, 10 * second), nothing)).toEqual([])
+  expect(textsOf(state, now, lost(state, 1, 45 * second), nothing, { isOwnOnly: true })).toEqual([])
+  expect(textsOf(state, now, lost(state, 1, 45 * second), nothing)).toEqual([
     'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar member gone …peer0001 --keys <dir>` stops the other peers from waiting.'
   ])
 })
 
 test('in a large network, silent peers are reported only if they are many', () => {
   const state = stateOf(5000)
-  expect(silenceProblems(state, now, lost(state, 49, 45 * second), nothing)).toEqual([])
-  const [problem, ...others] = silenceProblems(state, now, lost(state, 50, 45 * second), nothing)
+  expect(textsOf(state, now, lost(state, 49, 45 * second), nothing)).toEqual([])
+  const [problem, ...others] = textsOf(state, now, lost(state, 50, 45 * second), nothing)
   expect(problem).toContain('cannot reach 50 peers (…peer0001, …peer0002, …peer0003 and 47 more). They are silent')
   expect(others).toEqual([])
 })
@@ -59,9 +61,9 @@ test('in a large network, silent peers are reported only if they are many', () =
 test('a silent peer is reported only once if something waits for it', () => {
   const state = stateOf(3)
   const contacts = lost(state, 1, 45 * second)
-  expect(silenceProblems(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
+  expect(textsOf(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
   const waits = [{ version: 2, peer: nameOf(1), untilMs: now.wallMs + 9 * minute }]
-  expect(silenceProblems(state, now, contacts, { waits, needs: [] })).toEqual([
+  expect(textsOf(state, now, contacts, { waits, needs: [] })).toEqual([
     'Version 2 waits here for …peer0001. It has been silent since 2026-03-01T11:59Z. The wait ends at 2026-03-01T12:09Z at the latest. `instar member gone …peer0001 --keys <dir>` ends it now at every peer, `instar peer approve 2 --now` at this peer alone.'
   ])
 })
@@ -73,7 +75,7 @@ test('reports silent peers for which old versions are still served, and when tha
   })
   const needs = [need(1, 3), need(2, 3, 1), need(3, 3, 1, 2)]
   const state = stateOf(3)
-  expect(silenceProblems(state, now, lost(state, 2, 45 * second), { waits: [], needs })).toEqual([
+  expect(textsOf(state, now, lost(state, 2, 45 * second), { waits: [], needs })).toEqual([
     'Versions 2 to 3 are still served here for 2 peers (…peer0001, …peer0002). They are silent, the first since 2026-03-01T11:59Z. That ends at 2026-03-01T12:20Z at the latest. `instar member gone …peer0001 …peer0002 --keys <dir>` ends it now.'
   ])
 })
@@ -81,15 +83,15 @@ test('reports silent peers for which old versions are still served, and when tha
 test('a peer that reaches no other peer reports that, and reports no others as silent', () => {
   const state = stateOf(3)
   const alone = (agoMs: number): Contacts => ({ ...lost(state, 3, agoMs), aloneSinceMs: now.wallMs - agoMs })
-  expect(silenceProblems(state, now, alone(10 * second), nothing)).toEqual([])
-  expect(silenceProblems(state, now, alone(45 * second), nothing)).toEqual([
+  expect(textsOf(state, now, alone(10 * second), nothing)).toEqual([])
+  expect(textsOf(state, now, alone(45 * second), nothing)).toEqual([
     expect.stringMatching(/^This peer reaches no other peer since 2026-03-01T11:59Z\. It keeps trying/)
   ])
-  expect(silenceProblems(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
+  expect(textsOf(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
 })
 
 test('a peer that is cut off together with a few others does not suggest declaring the rest gone', () => {
   const state = stateOf(5)
-  const problems = silenceProblems(state, now, lost(state, 4, 45 * second), nothing)
+  const problems = textsOf(state, now, lost(state, 4, 45 * second), nothing)
   expect(problems).toEqual([expect.stringMatching(/^This peer cannot reach most members: 4 peers[^`]*$/)])
 })

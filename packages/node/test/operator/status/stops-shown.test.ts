@@ -53,12 +53,16 @@ test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
   ]
 ])('a repair that %s', (_, superseded, problems) => {
   const state = stateWith(historyOf(...superseded))
-  expect(stopProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] })).toEqual(problems)
+  expect(stopProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] }).map(each => each.text)).toEqual(
+    problems
+  )
 })
 
 test('a halt is no problem once a repair has replaced the version', () => {
   const state = stateWith(historyOf([], [], [2]))
   state.running = 3
   const halt = { version: 2, unload: false, reason: 'a bug', at: '2026-01-01T00:00:00.000Z', signedBy: [] }
-  expect(stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] })).toEqual([])
+  expect(
+    stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] }).map(each => each.text)
+  ).toEqual([])
 })

@@ -1,25 +1,51 @@
 // A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
 // approve a version before its download, its wave or its window.
 
-import { isCaught } from '../../hosting/in-doubt.js'
-import { badVerdictOf } from '../../hosting/judged-version.js'
-import { pendingUpdates } from '../../hosting/releases.js'
-import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../../phase.js'
-import { ownWords } from '../../reason.js'
-import { rollbackTargetOf } from '../../state/history.js'
-import { heldOnTheWayTo, isHeld, localStopOf, serviceLocalStopOf } from '../../state/local-stops.js'
-import { effectivePolicy } from '../../state/policy.js'
-import { snapshotRevertOf } from '../../state/snapshot-revert.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
-import { haltOrForkOf, stopOf, updateStopOf } from '../../state/stop.js'
-import { supersederOf, updateAt, upgradeAt } from '../../version-log/version-log.js'
-import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from '../../state/way.js'
-import { areSkipsFixed, planSkips, skipReason } from '../../state/skips.js'
+import { isCaught, doubtOf } from '../hosting/in-doubt.js'
+import { badVerdictOf } from '../hosting/judged-version.js'
+import { pendingUpdates } from '../hosting/releases.js'
+import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
+import { ownWords, inSentence, type Words } from '../reason.js'
+import { rollbackTargetOf } from '../state/history.js'
+import { heldOnTheWayTo, isHeld, localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
+import { effectivePolicy } from '../state/policy.js'
+import { snapshotRevertOf } from '../state/snapshot-revert.js'
+import type { PeerState, VersionProgress } from '../state/state.js'
+import { haltOrForkOf, stopOf, updateStopOf } from '../state/stop.js'
+import { supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
+import { isOffWay, isOfOtherChannel, ownChannel, supersederHere, usesChannels } from '../state/way.js'
+import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
+import { stepPlanOf } from '../state/step-record.js'
+import { toClause } from '../words.js'
+import { adviceOn, kindOf, type Problem } from './advice.js'
+import { isRevertHalt } from './old-texts.js'
+import { announcedProblems, doubtCode } from './problems.js'
+import type { OperatorOrder } from './remedies.js'
 
 type State = Readonly<PeerState>
 
-/** The commands that an operator gives through the control API. */
-export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
+/** Puts a problem of this peer into words. The advice names only commands that the peer accepts now. */
+export function adviceHere(state: State, problem: Problem): ReturnType<typeof adviceOn> {
+  const halt = state.halted.get(problem.version)
+  return adviceOn(problem, {
+    log: state.log,
+    running: state.running,
+    channel: usesChannels(state) && !state.isWithoutService ? ownChannel(state) : undefined,
+    stop: halt && (isRevertHalt(halt) ? 'reverted' : 'halted'),
+    accepts: ({ order, version }) => order === undefined || obstacleToOrder(state, order, version) === undefined
+  })
+}
+
+/** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not in doubt. */
+export function doubtWords(state: State, progress: VersionProgress): Words | undefined {
+  const evidence = doubtOf(progress)
+  if (evidence === undefined) return undefined
+  const { next } = adviceHere(state, { code: doubtCode(progress, isCaught(progress)), version: progress.version })
+  return inSentence(
+    evidence,
+    clause => `in doubt: ${clause}; ${next.charAt(0).toLowerCase()}${toClause(next.slice(1))}`
+  )
+}
 
 /**
  * Returns why an operator's command cannot have its effect, as a sentence that says what to do instead. Returns undefined if it can.
@@ -43,10 +69,11 @@ export function obstacleToOrder(state: State, order: OperatorOrder, version: num
   return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
 }
 
-const obstacles = { approve: toApprove, goNow: toApprove, hold: toHold, resume: toResume, rollBack: toRollBack }
+const obstacles = { approve: obstacleToApproval, goNow: toGoNow, hold: toHold, resume: toResume, rollBack: toRollBack }
 const participles = { approve: 'approved', goNow: 'approved', hold: 'held', resume: 'resumed', rollBack: 'rolled back' }
 
-function toApprove(state: State, version: number): string | undefined {
+/** Returns why the peer would refuse to approve a version on its way, as a clause. */
+export function obstacleToApproval(state: State, version: number): string | undefined {
   if (badVerdictOf(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'it needs no approval, because this peer has installed or passed it'
   const own = whyStopped(state, version, true)
@@ -60,9 +87,28 @@ function toApprove(state: State, version: number): string | undefined {
   for (let earlier = first; earlier < version; earlier++) {
     if (skips.has(earlier) || isOffWay(state, earlier) || isUpdate(state, earlier)) continue
     const stopped = whyStopped(state, earlier)
-    if (stopped !== undefined) return `it waits for version ${earlier}, and ${stopped}`
+    if (stopped === undefined) continue
+    const step = stepPlanOf(state, version, each => each === earlier || skips.has(each))?.obstacle
+    const noSkip = step === undefined ? '' : `; it cannot skip version ${earlier}, because ${step}`
+    return `it waits for version ${earlier}, and ${stopped}${noSkip}`
   }
   return undefined
+}
+
+/** No order hurries a peer whose machine blocks it. Behind a closed gate, the peer does not look at its machine, so the order may help. */
+function toGoNow(state: State, version: number): string | undefined {
+  const { announcedWithOutput: own } = state
+  const skips = planSkips(state, version)
+  const onTheWay = isUpdate(state, version)
+    ? own?.updates?.versions.filter(each => each.version === version)
+    : own?.versions.filter(each => each.version <= version && !skips.has(each.version))
+  const block = onTheWay
+    ?.filter(each => each.wait === undefined)
+    .flatMap(announcedProblems)
+    .find(each => kindOf(each).blocks)
+  const words =
+    block && `${toClause(ownWords(block.cause ?? 'it is blocked'))}. ${toClause(adviceHere(state, block).next)}`
+  return obstacleToApproval(state, version) ?? words
 }
 
 function isOnHeldTrial(state: State): boolean {
@@ -144,9 +190,11 @@ function whyStoppedHere(state: State, version: number): string | undefined {
 }
 
 function whyFailed(state: State, version: number): string | undefined {
-  const { phase = 'known' } = progressAt(state, version) ?? {}
-  if (!isFailurePhase(phase) && phase !== 'rollingBack') return undefined
-  return `it has failed here, and is ${phaseWords(phase)}; \`instar resume --local ${version}\` tries it again`
+  const { phase = 'known', attempt = 0 } = progressAt(state, version) ?? {}
+  const retry = `\`instar resume --local ${version}\` tries it again`
+  if (phase === 'rollingBack')
+    return `it has failed here, and ${attempt > 0 ? `so has its rollback; ${retry}` : 'is being rolled back'}`
+  return isFailurePhase(phase) ? `it has failed here, and is ${phaseWords(phase)}; ${retry}` : undefined
 }
 
 /** Whether the upgrade or update is over, so that no command can stop or speed it up. */

@@ -1,0 +1,218 @@
+// No wait is silent (promise C). A wait ends by itself, or an operator or a schedule has chosen it, or it is a problem. This file finds
+// the problems. Gates, orders, announcements, the status and `instar release` all read these records, and `advice.ts` has their words.
+
+import { reportsFailure, type Announcement } from '../announcement/announcement.js'
+import { canRun } from '../descriptor/runtime.js'
+import { healthGate } from '../gates/health-gate.js'
+import { limitGate } from '../gates/limit-gate.js'
+import { isPaused } from '../gates/pause.js'
+import { cannotTakeTurn, contactGate, downtimeGate, policyGate, settledGate } from '../gates/schedule-gate.js'
+import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
+import { hasErrorsWithoutVerdict } from '../health/judge.js'
+import { isRollbackRefused, nextVersion } from '../hosting/goal.js'
+import { doubtOf, isCaught } from '../hosting/in-doubt.js'
+import { badVerdictOf } from '../hosting/judged-version.js'
+import { bundlesToRun, refusedVersion, unavailableBundle } from '../hosting/programs.js'
+import type { Now } from '../now.js'
+import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
+import { reasonCodeOf } from '../reason.js'
+import { isLive } from '../roster/entry.js'
+import { isWaived } from '../state/approval.js'
+import { trialPolicy } from '../state/policy.js'
+import type { PeerState, VersionProgress } from '../state/state.js'
+import { stepPlanOf } from '../state/step-record.js'
+import { haltOrForkOf, keptOutReason } from '../state/stop.js'
+import { isAhead, termsOf } from '../state/terms.js'
+import { traitsOf } from '../traits.js'
+import { classAt, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
+import { isWait, kindOf, type Problem, type ProblemCode } from './advice.js'
+
+type Found = Omit<Problem, 'version'> | undefined
+
+/** Says why the versions of the service and the updates of Instar do not advance at this peer. */
+export function problemsHere(state: PeerState, now: Now): Problem[] {
+  const bad = badVerdictOf(state)
+  const updates = state.config.updates === undefined ? [] : [...state.update.versions.values()]
+  // An update no longer matters once the peer has begun a later one.
+  const begun = updates.filter(({ phase }) => phase !== 'known' && !isStopped(phase))
+  const current = updates.filter(({ version }) => begun.every(each => each.version <= version))
+  return [
+    ...crashProblems(state, now),
+    ...(bad === undefined ? [] : [{ code: 'failsCalls', ...bad } as const]),
+    ...[...state.versions.values(), ...current].flatMap(progress => {
+      const { version, phase } = progress
+      const found = [troubleOf(state, progress), leftOutOf(state, progress), ...waitsOf(state, progress, now)]
+      return found.flatMap(each => (each === undefined ? [] : { ...each, version, phase }))
+    })
+  ]
+}
+
+/** Returns the field `needs` of an announced version: the first of its waits that needs a person. */
+export function announcedNeed(state: PeerState, progress: VersionProgress, now: Now): ProblemCode | undefined {
+  return waitsOf(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
+}
+
+/** Reads the problems of a version from a peer's announcement. A failure comes before a doubt, and a doubt before a wait. */
+export function announcedProblems(announced: Omit<Announcement['versions'][number], 'chainId' | 'wait'>): Problem[] {
+  const { version, phase, reason, doubt, needs } = announced
+  const problems: Problem[] = []
+  if (reportsFailure(announced)) problems.push({ code: 'failed', version, cause: reason ?? phaseWords(phase) })
+  if (doubt !== undefined) problems.push({ code: doubtCode(announced, announced.isCaught), version, cause: doubt })
+  if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, cause: reason })
+  return problems
+}
+
+/** Whether this peer cannot go on to a version for a reason of its own. The peer announces this, so that others do not wait for it. */
+export function isBlockedHere(state: PeerState, version: number, now: Now): boolean {
+  if (version <= state.running) return false
+  if ((refusedVersion(state)?.version ?? Infinity) <= version) return true
+  return [...state.versions.values()].some(each => {
+    if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
+    if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
+    if (keptOutReason(state, each.version) !== undefined || each.isBuildSlow) return true
+    const wait = machineWait(state, each, now)
+    if (wait !== undefined && kindOf({ ...wait, version }).blocks) return true
+    // A caught version keeps its peer's place, as a trial in doubt does.
+    if (doubtOf(each) !== undefined) return !isCaught(each) || each.version < version
+    // A peer on hold still serves the version, and other peers must wait for that.
+    return each.version === version && isReady(each) && cannotTakeTurn(state, each, now)
+  })
+}
+
+/** Returns the kind of a version's doubt. */
+export function doubtCode({ phase }: Pick<VersionProgress, 'phase'>, wasCaught = false): ProblemCode {
+  return wasCaught ? 'caught' : phase === 'trial' ? 'trialDoubt' : 'rehearsalDoubt'
+}
+
+function isReady({ phase }: VersionProgress): boolean {
+  return phase === 'introduced' || phase === 'waiting'
+}
+
+function crashProblems(state: PeerState, now: Now): Problem[] {
+  const { log, lineage, running: version, joinedAt } = state
+  const loop = crashLoopOf(state, now.monoMs)
+  if (loop === undefined) return []
+  const phase = state.versions.get(version)?.phase === 'trial' ? 'trial' : 'committed'
+  const mayBeAdopted = version === joinedAt && traitsOf(lineage && classAt(log, lineage, version).upgrade).takesSnapshot
+  return [{ code: mayBeAdopted ? 'firstVersionCrashes' : 'crashLoop', version, phase, cause: crashLoopWords(loop) }]
+}
+
+function troubleOf(state: PeerState, progress: VersionProgress): Found {
+  const { version, phase, cause = 'no cause is known', reason, attempt, trial, isUpdate } = progress
+  if (isFailurePhase(phase)) return { code: 'failed', cause }
+  if (phase === 'rollingBack' && !isUpdate && (attempt > 0 || reasonCodeOf(reason) === 'rollbackFailed')) {
+    const endsByItself = !isRollbackRefused(state)
+    return { code: endsByItself ? 'rollbackFailed' : 'rollbackGivenUp', cause: reason ?? cause, endsByItself }
+  }
+  if (phase === 'trial' && trial?.failure !== undefined) return { code: 'trialFailed', cause: trial.failure }
+  const doubt = doubtOf(progress)
+  // No answer of the operator would let a halted version go on.
+  if (doubt === undefined || (phase !== 'trial' && haltOrForkOf(state, version) !== undefined)) return undefined
+  return { code: doubtCode(progress, isCaught(progress)), cause: doubt }
+}
+
+function leftOutOf({ running }: PeerState, { version, leftOut }: VersionProgress): Found {
+  if (version <= running || leftOut !== 'untilUpgrade') return undefined
+  return { code: 'leftOut', cause: 'its simulation object keeps failing', endsByItself: true }
+}
+
+/** Returns the waits of a version in the order in which a person must end them. The trial of an update ends by itself. */
+function waitsOf(state: PeerState, progress: VersionProgress, now: Now): Found[] {
+  const { version, phase, isUpdate } = progress
+  if (phase === 'trial') return isUpdate ? [] : [networkWait(state, progress, now), trialWait(state, progress, now)]
+  if (!isAhead(state, progress) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase)) return []
+  const machine = isUpdate ? updateWait(state, progress, now) : machineWait(state, progress, now)
+  if (isUpdate ? phase !== 'waiting' : version !== nextVersion(state)) return [machine]
+  // A crash loop needs no person here, because the peer then upgrades without a running host.
+  const own = isUpdate
+    ? [machine]
+    : [refusalWait(state, version), machine, state.host.loopCrashes > 0 ? undefined : hostWait(state)]
+  const isGateNext = own.every(each => each === undefined || each.endsByItself)
+  return [...own, networkWait(state, progress, now) ?? (isGateNext ? gateWait(state, progress, now) : undefined)]
+}
+
+function networkWait(state: PeerState, progress: VersionProgress, now: Now): Found {
+  if (now.wallMs >= state.freshUntilMs) return { code: 'trust' }
+  // For a version of the service, the status names the failed peers instead.
+  if (isPaused(state, progress, now)) return { code: 'failures', cause: progress.isUpdate && progress.reason }
+  const gate = healthGate(state, progress.version, now)
+  return gate.open ? undefined : { code: 'documents', cause: gate.why }
+}
+
+function hostWait({ host }: PeerState): Found {
+  return host.status === 'down' && host.failures > 1 ? { code: 'attempt' } : undefined
+}
+
+/** A database that restarts comes back by itself, so a short outage needs no person. */
+const outageMsMax = 60_000
+
+function trialWait(state: PeerState, progress: VersionProgress, now: Now): Found {
+  const { version, trial, reason } = progress
+  if (trial === undefined) return undefined
+  const { outage } = trial
+  if (outage !== undefined)
+    return { code: 'database', cause: outage.silent, endsByItself: now.monoMs - outage.sinceMonoMs <= outageMsMax }
+  const lacksVerdict = hasErrorsWithoutVerdict(trial, trialPolicy(state, version)) && !isWaived(progress, 'health')
+  return hostWait(state) ?? (lacksVerdict ? { code: 'verdict', cause: reason } : undefined)
+}
+
+/** A download ends after 20 seconds without a byte. So one that has run for longer than this is making progress. */
+const stalledDownloadMs = 25_000
+
+function isStalled({ bundles }: PeerState, bundle: string, now: Now): boolean {
+  const { attempt = 0, retryMonoMs = 0 } = bundles.get(bundle) ?? {}
+  return attempt > 1 && now.monoMs < retryMonoMs + stalledDownloadMs
+}
+
+function refusalWait(state: PeerState, version: number): Found {
+  const cause = stepPlanOf(state, version)?.obstacle
+  if (cause !== undefined) return { code: 'steps', cause }
+  const canRunHere = canRun(entryOf(state.log, version).descriptor.runtime, state.config.instar)
+  return canRunHere && refusedVersion(state)?.version !== version ? undefined : { code: 'machine' }
+}
+
+/** One failed attempt needs no person, because the peer retries. */
+function machineWait(state: PeerState, progress: VersionProgress, now: Now): Found {
+  const { version, phase, attempt, rehearsal, lack, neededConfig, reason, cause } = progress
+  if (lack !== undefined) return { code: 'machine', cause: lack.words }
+  if (neededConfig !== undefined) return { code: 'config', cause: neededConfig }
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade !== undefined && unavailableBundle(state, upgrade) !== undefined) {
+    const endsByItself = !bundlesToRun(state, upgrade).some(id => isStalled(state, id, now))
+    if (phase === 'fetching' || !endsByItself) return { code: 'download', endsByItself }
+  }
+  const failsOnCopy = isReady(progress) && rehearsal.cause !== undefined && rehearsal.attempt > 1
+  if (failsOnCopy || (phase === 'rehearsing' && attempt > 1))
+    return { code: 'rehearsal', cause: reason ?? 'no cause is known' }
+  const last = phase === 'waiting' ? cause : undefined
+  return last !== undefined || attempt > 1 ? { code: 'attempt', cause: last, endsByItself: attempt <= 1 } : undefined
+}
+
+function updateWait(state: PeerState, { version, phase, attempt, cause }: VersionProgress, now: Now): Found {
+  const archive = updateAt(state.log, version)?.files[state.config.updates?.platform ?? '']
+  if (phase === 'fetching' && isStalled(state, archive ?? '', now)) return { code: 'download' }
+  return phase === 'waiting' && cause ? { code: 'attempt', cause, endsByItself: attempt <= 1 } : undefined
+}
+
+function gateWait(state: PeerState, progress: VersionProgress, now: Now): Found {
+  const { version, isUpdate, reason: cause = 'no cause is known' } = progress
+  const schedule = termsOf(state, progress)?.schedule
+  if (schedule === undefined || !isReady(progress)) return undefined
+  const policy = policyGate(state, progress, schedule, now)
+  if (!policy.open)
+    return policy.cause.kind === 'time' && policy.cause.untilMs === undefined ? { code: 'window', cause } : undefined
+  if (!downtimeGate(state, progress).open) return { code: 'pause', cause }
+  // A job ends by itself, but a wrong check never passes. The peer cannot know which it is, so it reports a long wait.
+  const busyMs = now.monoMs - (state.settled.busySinceMonoMs ?? Infinity)
+  if (busyMs >= state.config.timing.introduceGraceMs && !settledGate(state, progress, now).open)
+    return { code: 'settled', cause }
+  const contact = contactGate(state, progress, now)
+  if (!contact.open) return { code: contact.rule === 'R21' ? 'lapsed' : 'contact' }
+  if ((progress.schedule?.failuresCount ?? 0) > 1) return { code: 'schedule', cause }
+  const limit = limitGate(state, isUpdate ? 'restart' : version, now)
+  const isMissing = (peer: string): boolean => {
+    const entry = state.roster.get(peer)
+    return entry === undefined || !isLive(entry) || entry.announcement.slot?.standing === 'behind'
+  }
+  return !limit.open && [...limit.waitsFor].some(isMissing) ? { code: 'group' } : undefined
+}
