@@ -5,6 +5,7 @@ import { expect, it } from 'vitest'
 import type { Step } from './steps.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
+import { rollOutOf, type Knowledge } from '../../packages/node/src/operator/roll-out/roll-out.js'
 
 const thenMs = 5 * minuteMs
 
@@ -16,6 +17,15 @@ async function after(...steps: Step[]) {
   return {
     storm,
     status,
+    rollOut(version: number) {
+      const history = {
+        signersOf: () => [],
+        failureAt: () => undefined,
+        movedMs: () => 0
+      } as unknown as Knowledge['history']
+      const peer = world.peers[0]!
+      return rollOutOf({ state: stateOf(peer), now: peer.now, status: status(0), history }, version)
+    },
     state: (at: number) => stateOf(world.peers[at]!),
     ending: () => obstacleOf(world.log, status(0))
   }
@@ -48,4 +58,31 @@ it('advises a plain release after a resumed failure of the newest version', asyn
   expect(ending()?.next).toMatch(/^Release a fix with instar release, which lets the peer skip version 2/)
   await storm.take({ does: 'release', change: {}, thenMs })
   expect(status(1).floor).toBe(3)
+})
+
+it('calls a roll-out in doubt, and offers both decisions', async () => {
+  const { rollOut } = await after({ does: 'release', change: { flaw: 'refusals', schedule: 'eager' } })
+  expect(rollOut(2).summary).toContain('Version 2 is in doubt at')
+  expect(rollOut(2).actions.map(each => each.label)).toEqual(['Keep', 'Roll back'])
+})
+
+it('names the version in front of a later one, and offers no upgrade to a blocked peer', async () => {
+  const release = { does: 'release', change: {} } as const
+  const { rollOut } = await after({ does: 'trouble', trouble: 'noDownload' }, release, release)
+  expect(rollOut(3).peers[0]?.detail).toContain('version 2 comes first')
+  expect(rollOut(3).actions.map(each => each.label)).toEqual(['Hold'])
+})
+
+it('offers no approval behind a held version that has a needed step, and names that step', async () => {
+  const { status } = await after(
+    { does: 'ask', at: 1 },
+    { does: 'release', change: { migrates: true } },
+    { does: 'halt --local', at: 1 },
+    { does: 'release', change: { edit: 'delete' } }
+  )
+  const { reason, approval } = status(1).versions.at(-1)!
+  expect([reason, approval]).toEqual([
+    expect.stringMatching(/cannot skip version 2, because the data lacks the step/),
+    undefined
+  ])
 })

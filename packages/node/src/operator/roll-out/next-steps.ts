@@ -67,7 +67,8 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
     yield ['approve', 'Approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`]
   if (approval && scope === 'unapproved')
     yield ['approve', 'Approve', 'This peer tests the version, and installs it in its turn.']
-  for (const problem of problemsHere(state, now).filter(each => each.version === version)) {
+  const problems = problemsHere(state, now).filter(each => each.version === version)
+  for (const problem of problems) {
     const { approve, resume } = kindOf(problem).effects ?? {}
     for (const { order } of adviceHere(state, problem).remedies) {
       if (order === 'resume' && resume) yield [order, 'Try again', resume]
@@ -84,7 +85,7 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
   if (!isPending) return
   if (scope === 'version') yield ['resume', 'Resume', 'This peer ends the hold, and follows the schedule again.']
   if (stateOf(phase) !== 'waiting' || scope || haltOrForkOf(state, version, state.halted.get(version))) return
-  if (approval || progress.wait?.kind === 'approval')
+  if (approval || (progress.wait?.kind === 'approval' && problems.every(each => each.code !== 'lapsed')))
     yield ['approve', 'Approve', 'This peer upgrades when its other checks pass.']
   if (!progress.approval.has('goNow'))
     yield ['goNow', 'Upgrade now', 'This peer waits neither for the schedule nor for a maintenance window.', risky]
