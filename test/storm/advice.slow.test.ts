@@ -17,7 +17,7 @@ async function after(...steps: Step[]) {
   return {
     storm,
     status,
-    rollOut(version: number) {
+    rollOut: (version: number) => {
       const history = {
         signersOf: () => [],
         failureAt: () => undefined,

@@ -74,7 +74,7 @@ it('gives an unmarked member a problem for a halt only if it runs that version',
     ]
   )
   expect(world.peers.map(each => stopProblems(stateOf(each), world.status(each).trust, { isOwnOnly: true }))).toEqual([
-    [expect.stringContaining('Version 2 is halted')],
+    [expect.objectContaining({ code: 'halted', version: 2 })],
     []
   ])
 })
