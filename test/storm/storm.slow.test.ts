@@ -132,6 +132,15 @@ const stories = {
     seed: 2065857949,
     isProgram: false
   },
+  'an operator retries a failed update outside the stable channel': {
+    ...ofProgram({ does: 'update', isBad: true, ...settles }, { does: 'follow advice' }),
+    channels: ['beta']
+  },
+  'an operator holds all versions while a revert waits for an approval': ofProgram(
+    release({}),
+    { does: 'revert', on: 'snapshot' },
+    { does: 'hold all' }
+  ),
   'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
   'a migration takes longer than callers can wait': ofProgram(
     { does: 'trouble', trouble: 'slowMigration' },

@@ -276,7 +276,7 @@ export {
 } from './lifecycle/join.js'
 export { adviceOn, adviceOnSkip, isDoubt, isWait, kindOf, wordsThere, type Problem } from './problems/advice.js'
 export { adviceHere, doubtWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
-export { fromOldProblem, isRevertHalt, revertMark } from './problems/old-texts.js'
+export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
 export type { OperatorOrder, Remedy } from './problems/remedies.js'
 export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'

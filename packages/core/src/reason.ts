@@ -4,6 +4,7 @@
 import type { ErrorCode, InstarError } from './errors.js'
 import { raiseWords } from './time-limits.js'
 import { toClause } from './words.js'
+import { isOldHaltCause } from './old-texts.js'
 
 /** The name of a program's process, which is also its host name. Scheduling functions load this file, so it cannot use a schema. */
 export const processNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/i
@@ -155,7 +156,6 @@ export function toStoredReason(reason: Reason | undefined): StoredReason | undef
 export function fromStoredReason(text: string | undefined, stored: StoredReason | undefined): Reason | undefined {
   if (text === undefined) return undefined
   if (stored !== undefined) return text === stored.words ? stored : { ...stored, withOutput: text }
-  // These first words were the way in which 0.2.0 recorded a halt.
-  if (text.startsWith('it was halted: ')) return { code: 'halted', words: 'it was halted', withOutput: text }
+  if (isOldHaltCause(text)) return { code: 'halted', words: 'it was halted', withOutput: text }
   return toReason('failed', text)
 }

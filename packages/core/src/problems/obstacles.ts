@@ -18,7 +18,7 @@ import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { toClause } from '../words.js'
 import { adviceOn, kindOf, type Problem } from './advice.js'
-import { isRevertHalt } from './old-texts.js'
+import { isRevertHalt } from '../old-texts.js'
 import { announcedProblems, doubtCode } from './problems.js'
 import type { OperatorOrder } from './remedies.js'
 

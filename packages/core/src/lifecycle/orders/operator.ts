@@ -4,7 +4,7 @@ import { chainIdPrefix, updateAt } from '../../version-log/version-log.js'
 import { isFailurePhase, occupiesLimit } from '../../phase.js'
 import { isHeld, lacksConsent } from '../../state/local-stops.js'
 import { holdAll } from '../../state/policy.js'
-import { stopOf } from '../../state/stop.js'
+import { stopOf, updateStopOf } from '../../state/stop.js'
 import { toUpdateEntry, ensureUpdateProgress } from '../progress/update-progress.js'
 import { recordResume } from './stops.js'
 import { approveTrial, operatorRollback, rollBack, restartTrialChecks } from '../trial/trial.js'
@@ -68,7 +68,8 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   progress.attempt = 0
   progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
-  if (isAhead(state, progress) && stopOf(state, version) === undefined) recordResume(turn, version)
+  const stop = progress.isUpdate ? updateStopOf(state, version) : stopOf(state, version)
+  if (isAhead(state, progress) && stop === undefined) recordResume(turn, version)
 }
 
 /**

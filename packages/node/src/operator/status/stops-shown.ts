@@ -13,7 +13,8 @@ import {
   channelWaitOf,
   isOffWay,
   newestOf,
-  ownChannel
+  ownChannel,
+  obstacleToApproval
 } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
@@ -94,7 +95,8 @@ function missingUpgrades(state: Readonly<PeerState>): ProblemRecord[] {
       if (revert === undefined) return toRecord(state, { code: 'noUpgrade', version })
       const help =
         revert.hasSnapshot === false ? ' Ask the authors for `instar revert --on current`, or for a repair.' : ''
-      const text = `Version ${version} reverts version ${running}: ${revert.reason}.${help}`
+      const obstacle = revert.hasSnapshot === false ? undefined : obstacleToApproval(state, version)
+      const text = `Version ${version} reverts version ${running}: ${obstacle ?? revert.reason}.${help}`
       return { code: 'notReverted', version, text }
     })
 }
