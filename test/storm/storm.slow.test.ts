@@ -190,7 +190,10 @@ it('holds the waves behind a peer that has caught a release, past the deadline a
     // A peer that passes with real calls would end the pause.
     for (const step of everywhere('idle').filter(each => each.at !== at)) await storm.take(step)
     world.pass(minuteMs)
-    await storm.take(release({ flaw: 'route', flawAt: at }))
+    // Each round has the same release, and so the same order of peers. Only the place of its flaw differs.
+    await storm.take(release({ flaw: 'route' }, { thenMs: 0 }))
+    for (const code of world.codes.values()) Object.assign(code, { flawAt: at })
+    world.pass(settles.thenMs)
     await storm.take({ does: 'a week passes', ...settles })
     expect(obstacleOf(world.log, world.status(world.peers[0]!))?.next).toContain('instar resume 2')
     waitingCounts.push(world.peers.filter(each => each.state.running === 1).length)
