@@ -51,7 +51,7 @@ async function goodRelease(page: Page, author: Author, home: LocalPeer, others: 
   await expectAgreement(page, home)
   await expectAccessible(page)
   await press(page, 'Resume')
-  await sees(page, '.card', /Notes<i>kind<\/i>Pause.*Way back/)
+  await sees(page, '.card', /Notes<i>kind<\/i>Pause.*Rollback/)
   await press(page, 'Approve')
   await sees(page, 'h1', 'Version 2 is committed at all 3 peers.')
 

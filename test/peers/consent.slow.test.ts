@@ -61,13 +61,13 @@ test(
     await customer.start()
     const shown = await author.succeed(`status ${there}`)
     expect(shown).toMatch(
-      /title +\| Two\n +notes +\| Faster\.\n +\| \[1mBold\n +pause +not measured yet.*\n +way back +to the state before/
+      /title +\| Two\n +notes +\| Faster\.\n +\| \[1mBold\n +pause +not measured yet.*\n +rollback +to the state before/
     )
     expect([await http(vendor, '/'), await http(customer, '/'), hasStartedTwo()]).toEqual(['two', 'one', false])
 
     await expect(customer.control.approve(2, { chainId: 'another' })).rejects.toThrow('no longer waits')
     expect((await author.run(`peer approve 2 ${there}`, 'n')).code).not.toBe(0)
-    expect(await author.succeed(`peer approve 2 ${there}`, 'y')).toContain('way back')
+    expect(await author.succeed(`peer approve 2 ${there}`, 'y')).toContain('rollback')
     await vendor.until('sees the commit', ({ peers }) => peers[0]?.floor === 2)
     expect([await http(customer, '/'), hasStartedTwo()]).toEqual(['two', true])
 

@@ -6,7 +6,7 @@ import { Author, http, quickly } from '../fixtures/releases.js'
 const folder = join(dirname(exampleModule('notes/v1')), 'v1')
 
 test(
-  'each operator approves a revert to the snapshot, which also replaces a gentler way back',
+  'each operator approves a revert to the snapshot, which also replaces a gentler rollback',
   { timeout: 600_000 },
   async () => {
     const author = await Author.with({})

@@ -7,7 +7,7 @@ import {
   routesOf,
   type Descriptor
 } from '@instar/core'
-import { obstacleOf, pendingPeersOf, planWays } from '@instar/planner'
+import { obstacleOf, pendingPeersOf, planPaths } from '@instar/planner'
 import { expect, it } from 'vitest'
 import type { Scenario, Step } from './steps.js'
 import { after, folder, promote, release } from './stories.js'
@@ -35,20 +35,20 @@ it('neither supersedes nor reports a failed or halted beta in the stable channel
   expect([pendingPeersOf(world.log, status, 3), obstacleOf(world.log, status)]).toEqual([[], undefined])
 })
 
-it('refuses to take the way from an absent member, and names the options', async () => {
+it('refuses to take the upgrade path from an absent member, and names the options', async () => {
   const { draft } = await after(
     ['stable', 'beta'],
     [release({ channel: 'beta', migrates: true }), { does: 'leave', at: 1, thenMs: 3 * minuteMs }]
   )
   const options = { channel: ['beta'], supersedes: 2 }
-  await expect(draft(options)).rejects.toThrow(/no way from version 2.*--from 2=<module>.*--from 2=none/)
+  await expect(draft(options)).rejects.toThrow(/no upgrade path from version 2.*--from 2=<module>.*--from 2=none/)
   const { log } = await draft({ ...options, from: [{ version: 2, entry: 'none' }] })
-  expect(planWays(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
+  expect(planPaths(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
     channel: 'beta',
     running: 2,
     peersCount: 1,
     versions: [],
-    hasNoWay: true
+    hasNoPath: true
   })
 })
 
@@ -151,7 +151,7 @@ it('does not give the folder for one base to a superseded version because the ot
   )
   const sources = [folder, { ...folder, entry: 'other', from: 1 }]
   await expect(draft({ channel: ['all'], from: [{ version: 1, entry: 'other' }] }, sources)).rejects.toThrow(
-    'This release has no way from version 3'
+    'This release has no upgrade path from version 3'
   )
 })
 
@@ -184,7 +184,7 @@ const stories = {
     { does: 'halt' },
     release({ channel: 'all', migrates: true, hasExtra: true })
   ),
-  'an upgrade opens a shorter way to a contract that the peer already simulates': story(
+  'an upgrade opens a shorter path to a contract that the peer already simulates': story(
     ['beta', 'stable', 'stable'],
     false,
     release({ channel: 'all', schedule: 'manual' }),

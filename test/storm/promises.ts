@@ -11,7 +11,7 @@ import {
   type HostPlan,
   channelOf,
   channelsOf,
-  wayOf,
+  upgradePathOf,
   obstacleToOrder
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -233,7 +233,7 @@ export class Promises implements Observer {
     // The approval of a later version lets the peer skip one that its operator has not allowed.
     const isSkipped = (passed: number) =>
       peer.state.versions.get(passed)?.phase === 'superseded' && Math.max(...approved) > passed
-    for (const passed of wayOf(log, channel, running))
+    for (const passed of upgradePathOf(log, channel, running))
       if (passed <= version && updateAt(log, passed) === undefined && !isSkipped(passed)) this.#checkNo(peer, passed)
     if (
       supersederOf(log, version, channel) !== undefined ||

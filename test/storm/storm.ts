@@ -7,8 +7,8 @@ import {
   updateAt,
   type OperatorOrder,
   getsVersion,
-  hasNoWay,
-  isOffWay,
+  hasNoPath,
+  isOffPath,
   newestOf,
   type Remedy
 } from '@instar/core'
@@ -312,7 +312,7 @@ export class Storm {
     const { channel } = this.promises.operators[peer.index]!
     const newest = newestOf(log, channel) ?? 1
     const waits =
-      hasNoWay(log, { channel, running: peer.state.running }) && peer.announced?.floor === peer.state.running
+      hasNoPath(log, { channel, running: peer.state.running }) && peer.announced?.floor === peer.state.running
     return isUpdated && (newest === 1 || waits || peer.isCommittedAt(newest))
   }
 
@@ -336,7 +336,7 @@ export class Storm {
       if (lineage === undefined && log.length === 0) return false
       const { channel } = promises.operators[peer.index]!
       const floor = peer.announced?.floor ?? Infinity
-      if (!peer.isUp || !hasNoWay(log, { channel, running })) return peer.isUp && floor < (newestOf(log, channel) ?? 0)
+      if (!peer.isUp || !hasNoPath(log, { channel, running })) return peer.isUp && floor < (newestOf(log, channel) ?? 0)
       if (promises.status(peer).channelWait === undefined)
         throw new Breach('C', `peer ${peer.index} does not say that it waits for its channel`)
       return false
@@ -364,7 +364,7 @@ export class Storm {
 
   #nextOf(peer: SimulatedPeer) {
     const { announced } = peer
-    return announced?.versions.find(({ version }) => version > announced.floor && !isOffWay(stateOf(peer), version))
+    return announced?.versions.find(({ version }) => version > announced.floor && !isOffPath(stateOf(peer), version))
   }
 
   #waitsByChoice(peer: SimulatedPeer): boolean {

@@ -417,23 +417,23 @@ export {
   channelField,
   channelToJoin,
   channelWaitOf,
-  isOffWay,
+  isOffPath,
   isOfOwnChannel,
   isOfOtherChannel,
   ownChannel,
   usesChannels
-} from './state/way.js'
+} from './state/upgrade-path.js'
 export {
   ancestryOf,
   belongsTo,
   channelOf,
-  hasNoWay,
+  hasNoPath,
   migrationAt,
   missingMigrations,
   promotedVersionOf,
   getsVersion
 } from './version-log/channels.js'
-export { channelsOfLog, hasChannels, newestOf, wayOf } from './version-log/version-log.js'
+export { channelsOfLog, hasChannels, newestOf, upgradePathOf } from './version-log/version-log.js'
 export {
   isStepFile,
   leastRecord,

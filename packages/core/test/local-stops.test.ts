@@ -54,7 +54,7 @@ describe("an operator's no", () => {
     peer.simulation.run(() => peer.isSettledAt(2))
   })
 
-  it('keeps a trial without a way back from its commit', () => {
+  it('keeps a trial without a rollback from its commit', () => {
     const peer = reach('trial', 'none')
     peer.input(order('hold', 2))
     restart(peer)

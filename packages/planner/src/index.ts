@@ -19,8 +19,8 @@ export {
   type UpgradeTerms
 } from './draft/inputs.js'
 export { assertNotRepeated, contractHash, linkContracts, unknownContract } from './draft/link-contracts.js'
-export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-way.js'
-export { planWays, type WayPlan } from './draft/plan-ways.js'
+export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-path.js'
+export { planPaths, type PathPlan } from './draft/plan-paths.js'
 export { OpenQuestions } from './draft/questions.js'
 export { rollbackModeOf } from './draft/rollback-mode.js'
 export { assertNotForked, isFork } from './roll-out/forks.js'

@@ -2,7 +2,7 @@ import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@ins
 import { describe, expect, it } from 'vitest'
 import { type PeerStatus } from '@instar/node/control'
 import type { ClassChange } from '../src/draft/class-change.js'
-import { choosePlace, placeAfter } from '../src/draft/place-on-way.js'
+import { choosePlace, placeAfter } from '../src/draft/place-on-path.js'
 import { assignStarts, startsWithoutUpgrade, type StartModule } from '../src/draft/superseding.js'
 
 const network = '0'.repeat(64)

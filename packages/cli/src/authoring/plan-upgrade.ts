@@ -39,11 +39,11 @@ import {
   channelsOf,
   startsOf,
   getsVersion,
-  wayOf,
+  upgradePathOf,
   fromOldProblem
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { callerWarnings, neededUpdates, planWays, runsService, type WayPlan } from '@instar/planner'
+import { callerWarnings, neededUpdates, planPaths, runsService, type PathPlan } from '@instar/planner'
 import type { TrustState, UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
@@ -65,8 +65,8 @@ export interface UpgradePlan {
   readonly rollOut: RollOutPlan
   /** The waves in further channels. */
   readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>
-  /** The ways of the members of each channel. Absent in a network without channels. */
-  readonly ways?: readonly WayPlan[]
+  /** The upgrade paths of the members of each channel. Absent in a network without channels. */
+  readonly paths?: readonly PathPlan[]
   /** What peers need for this version, but did not need before. */
   readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
@@ -156,7 +156,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     peers: peers.map(each => planPeer(each, log, descriptor)),
     rollOut: await planRollOut(first, log, init),
     ...(further.length > 0 && { furtherRollOuts }),
-    ...defined({ ways: planWays(log, serving) }),
+    ...defined({ paths: planPaths(log, serving) }),
     ...(runsService(status) && defined({ stateBytes: status.host.stateBytes })),
     warnings: [
       ...callerWarnings(log, serving),
@@ -258,7 +258,7 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, reverts }: D
   const lineage = found === undefined ? undefined : { ...found, ran: [peer.running], channel: peer.channel }
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   const low = peer.served?.[0] ?? peer.running
-  const first = wayOf(log, channelOf(peer), peer.running).filter(each => each < version)
+  const first = upgradePathOf(log, channelOf(peer), peer.running).filter(each => each < version)
   const blockers = [
     ...(peer.reachable ? [] : [`silent for ${durationWords(peer.lastHeardMs)}`]),
     ...(canRun(runtime, peer.instar) ? [] : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
@@ -340,7 +340,7 @@ export function peerPlanText(
     peers,
     rollOut,
     furtherRollOuts = [],
-    ways,
+    paths,
     stateBytes,
     blockers,
     requirements,
@@ -352,7 +352,7 @@ export function peerPlanText(
   if (update !== undefined) return update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
-    ...(ways === undefined ? [] : [waysText(ways, output), '']),
+    ...(paths === undefined ? [] : [pathsText(paths, output), '']),
     output.table(
       ['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'],
       shown.map(each => peerRow(each))
@@ -395,14 +395,14 @@ function range([low, high]: readonly [number, number]): string {
   return low === high ? `v${low}` : `v${low}–v${high}`
 }
 
-/** Formats the ways as a table, such as `v1 → v3 → v4`. */
-function waysText(ways: readonly WayPlan[], output: Output): Lines {
-  const wayWords = ({ running, versions, hasNoWay }: WayPlan): string =>
+/** Formats the upgrade paths as a table, such as `v1 → v3 → v4`. */
+function pathsText(paths: readonly PathPlan[], output: Output): Lines {
+  const pathWords = ({ running, versions, hasNoPath }: PathPlan): string =>
     versions.length === 0
-      ? `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
+      ? `stays at v${running}${hasNoPath ? ': NO WAY leads on from there' : ''}`
       : `v${[running, ...versions].join(' → v')}`
   return output.table(
     ['CHANNEL', 'PEERS', 'WAY'],
-    ways.map(each => [each.channel, String(each.peersCount), wayWords(each)])
+    paths.map(each => [each.channel, String(each.peersCount), pathWords(each)])
   )
 }

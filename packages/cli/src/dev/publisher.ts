@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { invariant, stableChannel, wayOf } from '@instar/core'
+import { invariant, stableChannel, upgradePathOf } from '@instar/core'
 import { assertNotBlocked, draftUpgrade, placeAfter, type BuiltClass } from '@instar/planner'
 import { finishProposals, loadKeystore } from '@instar/signer'
 import { proposeDraft } from '../authoring/build-upgrade.js'
@@ -60,8 +60,10 @@ export class Publisher {
     const draft = await draftUpgrade({
       ...{ ...terms, title, modules, log, status },
       published: { at: async name => this.#classNamed(name) },
-      place: placeAfter(log, { [stableChannel]: wayOf(log, stableChannel).findLast(each => each <= after) ?? 1 }),
-      // For a way back, the new host would also load the old code, and repeat its output.
+      place: placeAfter(log, {
+        [stableChannel]: upgradePathOf(log, stableChannel).findLast(each => each <= after) ?? 1
+      }),
+      // For a rollback, the new host would also load the old code, and repeat its output.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })

@@ -20,7 +20,7 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
     ...(skips === undefined ? [] : [`  skips     version ${skips.join(', ')}`]),
     ...(loss === undefined ? [] : [`  LOSS      ${loss}`]),
     `  pause     ${pause}`,
-    `  way back  ${back}`
+    `  rollback  ${back}`
   ]
 }
 

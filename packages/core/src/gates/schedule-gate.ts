@@ -21,7 +21,7 @@ import { restartLoopOf } from '../health/crashes.js'
 import { hasLasted } from '../state/program-check.js'
 import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
-import { isOfOtherChannel } from '../state/way.js'
+import { isOfOtherChannel } from '../state/upgrade-path.js'
 import { isWaived } from '../state/approval.js'
 import { traitsOf } from '../traits.js'
 

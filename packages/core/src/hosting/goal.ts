@@ -37,7 +37,7 @@ import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
 import { includedMigrations } from '../version-log/channels.js'
 import { followsSkip } from '../state/skips.js'
-import { isSkippedHere } from '../state/way.js'
+import { isSkippedHere } from '../state/upgrade-path.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.

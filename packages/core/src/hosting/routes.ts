@@ -6,7 +6,7 @@ import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { ownWords } from '../reason.js'
-import { isOfOtherChannel, isSkippedHere, supersederHere } from '../state/way.js'
+import { isOfOtherChannel, isSkippedHere, supersederHere } from '../state/upgrade-path.js'
 import { contractIdAt } from '../version-log/same-contract.js'
 
 /** How the peer answers calls at one version (R2, R3). */

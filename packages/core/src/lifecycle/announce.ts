@@ -30,7 +30,7 @@ import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 import { announcedSteps } from '../state/step-record.js'
 import { noClass } from '../roster/admission.js'
-import { channelField, isOfOtherChannel, supersederHere } from '../state/way.js'
+import { channelField, isOfOtherChannel, supersederHere } from '../state/upgrade-path.js'
 import { skipReason } from '../state/skips.js'
 import { caughtBy } from '../health/replay.js'
 

@@ -21,7 +21,7 @@ import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
 import { hasService, noClass } from '../roster/admission.js'
-import { channelToJoin, isOffWay, isOfOtherChannel } from '../state/way.js'
+import { channelToJoin, isOffPath, isOfOtherChannel } from '../state/upgrade-path.js'
 import { channelOf } from '../version-log/channels.js'
 
 /**
@@ -238,13 +238,13 @@ function newestAllowed(state: Readonly<PeerState>, since: number, committed: num
     const scope = serviceLocalStopOf(state, version)?.scope
     if (version <= state.log.length && isOfOtherChannel(state, version)) return false
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
-    return scope !== undefined && scope !== 'unapproved' && !isOffWay(state, version)
+    return scope !== undefined && scope !== 'unapproved' && !isOffPath(state, version)
   }
   const newest = Math.max(since, Math.min(committed, state.log.length))
   let highest = since - 1
   while (highest < newest && !isStopped(highest + 1)) highest++
   for (let version = highest; version >= since; version--)
-    if (!isOffWay(state, version) && haltOrForkOf(state, version) === undefined) return version
+    if (!isOffPath(state, version) && haltOrForkOf(state, version) === undefined) return version
   return undefined
 }
 

@@ -41,7 +41,7 @@ import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
 import { retireVersions } from './retire/retire.js'
 import { countStandstill } from './schedule/standstill.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
-import { followWay } from './upgrade/record-upgrade.js'
+import { followPath } from './upgrade/record-upgrade.js'
 
 /** The result of one input. */
 export interface Step {
@@ -114,7 +114,7 @@ const rules: readonly Rule[] = [
   followTrusted,
   learnVersions,
   applyResumeOrders,
-  followWay,
+  followPath,
   applyStops,
   endRehearsals,
   judgeSimulations,

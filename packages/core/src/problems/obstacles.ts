@@ -7,13 +7,13 @@ import { pendingUpdates } from '../hosting/releases.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
 import { ownWords, inSentence, type Words } from '../reason.js'
 import { rollbackTargetOf } from '../state/history.js'
-import { heldOnTheWayTo, isHeld, localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
+import { heldOnPathTo, isHeld, localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
 import { effectivePolicy } from '../state/policy.js'
 import { snapshotRevertOf } from '../state/snapshot-revert.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { haltOrForkOf, stopOf, updateStopOf } from '../state/stop.js'
 import { supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
-import { isOffWay, isOfOtherChannel, ownChannel, supersederHere, usesChannels } from '../state/way.js'
+import { isOffPath, isOfOtherChannel, ownChannel, supersederHere, usesChannels } from '../state/upgrade-path.js'
 import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { toClause } from '../words.js'
@@ -62,7 +62,7 @@ export function obstacleToOrder(state: State, order: OperatorOrder, version: num
     order !== 'hold' &&
     !(order === 'resume' && isHeld(state, version))
   const obstacle = isForeign
-    ? `it is not on this peer's way in the channel ${ownChannel(state)}`
+    ? `it is not on this peer's upgrade path in the channel ${ownChannel(state)}`
     : isForService
       ? 'this peer has no service'
       : obstacles[order](state, version)
@@ -72,7 +72,7 @@ export function obstacleToOrder(state: State, order: OperatorOrder, version: num
 const obstacles = { approve: obstacleToApproval, goNow: toGoNow, hold: toHold, resume: toResume, rollBack: toRollBack }
 const participles = { approve: 'approved', goNow: 'approved', hold: 'held', resume: 'resumed', rollBack: 'rolled back' }
 
-/** Returns why the peer would refuse to approve a version on its way, as a clause. */
+/** Returns why the peer would refuse to approve a version on its upgrade path, as a clause. */
 export function obstacleToApproval(state: State, version: number): string | undefined {
   if (badVerdictOf(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'it needs no approval, because this peer has installed or passed it'
@@ -85,7 +85,7 @@ export function obstacleToApproval(state: State, version: number): string | unde
   const skips = planSkips(state, version)
   if (skips.has(version)) return `this peer skips it for version ${skips.get(version)}`
   for (let earlier = first; earlier < version; earlier++) {
-    if (skips.has(earlier) || isOffWay(state, earlier) || isUpdate(state, earlier)) continue
+    if (skips.has(earlier) || isOffPath(state, earlier) || isUpdate(state, earlier)) continue
     const stopped = whyStopped(state, earlier)
     if (stopped === undefined) continue
     const step = stepPlanOf(state, version, each => each === earlier || skips.has(each))?.obstacle
@@ -99,10 +99,10 @@ export function obstacleToApproval(state: State, version: number): string | unde
 function toGoNow(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
   const skips = planSkips(state, version)
-  const onTheWay = isUpdate(state, version)
+  const onPath = isUpdate(state, version)
     ? own?.updates?.versions.filter(each => each.version === version)
     : own?.versions.filter(each => each.version <= version && !skips.has(each.version))
-  const block = onTheWay
+  const block = onPath
     ?.filter(each => each.wait === undefined)
     .flatMap(announcedProblems)
     .find(each => kindOf(each).blocks)
@@ -112,7 +112,7 @@ function toGoNow(state: State, version: number): string | undefined {
 }
 
 function isOnHeldTrial(state: State): boolean {
-  return state.versions.get(state.running)?.phase === 'trial' && heldOnTheWayTo(state, state.running) !== undefined
+  return state.versions.get(state.running)?.phase === 'trial' && heldOnPathTo(state, state.running) !== undefined
 }
 
 function toHold(state: State, version: number): string | undefined {
@@ -157,7 +157,7 @@ function toResumeAll(state: State): string | undefined {
   for (const { version } of state.log) {
     const isOver =
       isInstalled(state, version) ||
-      (isUpdate(state, version) ? supersederOf(state.log, version) !== undefined : isOffWay(state, version))
+      (isUpdate(state, version) ? supersederOf(state.log, version) !== undefined : isOffPath(state, version))
     const stopped = isOver ? undefined : (whyStoppedHere(state, version) ?? whyFailed(state, version))
     if (stopped !== undefined)
       return `This peer has no hold on all versions. Version ${version} stays stopped: ${stopped}.`
@@ -185,7 +185,7 @@ function whyStopped(state: State, version: number, isApproved = false): string |
 
 function whyStoppedHere(state: State, version: number): string | undefined {
   if (progressAt(state, version)?.phase !== 'trial') return localStopOf(state, version)?.reason
-  const held = heldOnTheWayTo(state, version)
+  const held = heldOnPathTo(state, version)
   return held === undefined ? undefined : serviceLocalStopOf(state, held)?.reason
 }
 

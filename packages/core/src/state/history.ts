@@ -17,7 +17,7 @@ import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { newProgress, setPhase, type Turn, forgetRehearsal, newWaited } from './turn.js'
 import { defined } from '../primitives/defined.js'
-import { channelField, isSkippedHere, usesChannels } from './way.js'
+import { channelField, isSkippedHere, usesChannels } from './upgrade-path.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
@@ -207,10 +207,10 @@ function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: Ver
     if (!held.has(id)) held.set(id, { version, chainId: id, descriptorHash: hash, descriptor })
   }
   let entry = [...held.values()].find(each => each.version === tip.version && each.chainId.startsWith(tip.chainId))
-  const way: VersionEntry[] = []
+  const path: VersionEntry[] = []
   for (; entry !== undefined; entry = held.get(entry.descriptor.previous)) {
-    way.push(entry)
-    if (entry.version === 1) return way.reverse()
+    path.push(entry)
+    if (entry.version === 1) return path.reverse()
   }
   return undefined
 }
@@ -233,7 +233,7 @@ export function updateRanVersions(state: PeerState): void {
   state.lineage = { since, className, ...defined({ ran: ran.length === 0 ? undefined : ran, channel }) }
 }
 
-/** Whether this object skipped the version, and so never served it, because it was off its way (§4). */
+/** Whether this object skipped the version, and so never served it, because it was off its upgrade path (§4). */
 export function isSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
   return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
 }

@@ -13,7 +13,7 @@ import { effectivePolicy } from './policy.js'
 import type { Hold, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 import { isFailurePhase, occupiesLimit } from '../phase.js'
-import { isOffWay } from './way.js'
+import { isOffPath } from './upgrade-path.js'
 import { isWaived } from './approval.js'
 
 /** The operator's no to one version. */
@@ -82,12 +82,12 @@ export function isHeld({ holds, log }: Readonly<PeerState>, version: number): bo
 }
 
 /** Returns a held version among those that the switch to `version` installs. The policy stops no upgrade that has begun. */
-export function heldOnTheWayTo(state: Readonly<PeerState>, version: number): number | undefined {
+export function heldOnPathTo(state: Readonly<PeerState>, version: number): number | undefined {
   return [...state.holds.keys()].find(
     each =>
       each <= version &&
       each > rollbackTargetOf(state, version) &&
-      (each === version || !isOffWay(state, each)) &&
+      (each === version || !isOffPath(state, each)) &&
       serviceLocalStopOf(state, each)?.scope === 'version'
   )
 }

@@ -13,7 +13,7 @@ import { serviceLocalStopOf } from './local-stops.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { stepPlanOf } from './step-record.js'
 import { haltOrForkOf, isLeftBehind } from './stop.js'
-import { isOfOtherChannel, supersederHere } from './way.js'
+import { isOfOtherChannel, supersederHere } from './upgrade-path.js'
 
 /**
  * Returns the versions ahead that this peer skips, each with the version that it installs instead.

@@ -4,7 +4,7 @@ import { rollbackTargetOf } from './history.js'
 import { removedFeatureAt } from './removed-features.js'
 import type { PeerState } from './state.js'
 import { isWaived } from './approval.js'
-import { isOfOtherChannel } from './way.js'
+import { isOfOtherChannel } from './upgrade-path.js'
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
 interface SnapshotRevert {

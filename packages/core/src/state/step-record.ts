@@ -5,7 +5,7 @@ import { leastRecord, sortSteps } from '../descriptor/steps.js'
 import { planSteps, stepsAt, type StepPlan } from '../version-log/steps.js'
 import { findLineage, upgradeAt, upgradePathTo, type VersionLog } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
-import { isSkippedHere } from './way.js'
+import { isSkippedHere } from './upgrade-path.js'
 import { traitsOf } from '../traits.js'
 
 /** Returns the steps that the data has had. Until the first release with steps stores a record, they follow from the versions that ran here. */

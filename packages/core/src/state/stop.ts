@@ -5,7 +5,7 @@ import { serviceLocalStopOf } from './local-stops.js'
 import { snapshotRevertOf } from './snapshot-revert.js'
 import type { Halt, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
-import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from './way.js'
+import { isOffPath, isOfOtherChannel, ownChannel, supersederHere } from './upgrade-path.js'
 import { isFailurePhase } from '../phase.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
@@ -26,7 +26,7 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
     return {
       phase: 'superseded',
       rule: '§4',
-      reason: `it is not on this peer's way in the channel ${ownChannel(state)}`
+      reason: `it is not on this peer's upgrade path in the channel ${ownChannel(state)}`
     }
   const by = supersederHere(state, version)
   if (by !== undefined) return supersededBy(by)
@@ -52,13 +52,13 @@ export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, rep
   return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
 }
 
-/** Whether a later version is on this peer's way, and no stop or failure lies before its upgrade. Only then may it open the service to members. */
+/** Whether a later version is on this peer's upgrade path, and no stop or failure lies before its upgrade. Only then may it open the service to members. */
 export function mayInstall(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
     (stopOf(state, each) ?? serviceLocalStopOf(state, each)) === undefined &&
     !isFailurePhase(state.versions.get(each)?.phase ?? 'known')
   const ahead = state.log.slice(state.running, version).map(each => each.version)
-  return !isOffWay(state, version) && ahead.every(each => isOffWay(state, each) || isClear(each))
+  return !isOffPath(state, version) && ahead.every(each => isOffPath(state, each) || isClear(each))
 }
 
 /** Returns why the operator forbids this peer to load any code of the version, if so. */

@@ -1,4 +1,4 @@
-// A channel is a way through the one signed list of versions (§4, decision 34). `wayOf` computes that way. These functions say who takes
+// A channel is an upgrade path through the one signed list of versions (§4, decision 34). `upgradePathOf` computes it. These functions say who takes
 // part in a version, and which migrations it contains.
 import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { stableChannel } from '../descriptor/channel-name.js'
@@ -12,7 +12,7 @@ import {
   isOfferedTo,
   newestOf,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type Lineage,
   type VersionLog
 } from './version-log.js'
@@ -29,16 +29,18 @@ export function channelOf({ channel = stableChannel }: { readonly channel?: stri
   return channel
 }
 
-/** Whether a version is on the way of a channel, or was so before a repair superseded it. */
+/** Whether a version is on the upgrade path of a channel, or was so before a repair superseded it. */
 export function belongsTo(log: VersionLog, version: number, channel: string): boolean {
-  return isOfferedTo(log, version, channel) || wayOf(log, channel).includes(version)
+  return isOfferedTo(log, version, channel) || upgradePathOf(log, channel).includes(version)
 }
 
 /** Whether a peer waits until its channel has a release that upgrades from the running version. This follows a change of the channel. */
-export function hasNoWay(log: VersionLog, peer: Position): boolean {
+export function hasNoPath(log: VersionLog, peer: Position): boolean {
   const { running } = peer
   const channel = channelOf(peer)
-  return running <= log.length && running !== newestOf(log, channel) && wayOf(log, channel, running).length === 0
+  return (
+    running <= log.length && running !== newestOf(log, channel) && upgradePathOf(log, channel, running).length === 0
+  )
 }
 
 /** Whether a peer counts in the roll-out of a version. All peers count for an update of Instar, and in a network without channels. */
@@ -47,9 +49,13 @@ export function getsVersion(log: VersionLog, peer: Position, version: number): b
   const channel = channelOf(peer)
   if (version > log.length || updateAt(log, version) !== undefined || version === running) return true
   if (!hasChannels(log)) return channel === stableChannel
-  if (!belongsTo(log, version, channel) || hasNoWay(log, peer)) return false
-  // A version that has left the way still counts its failures.
-  return version < running || wayOf(log, channel, running).includes(version) || !wayOf(log, channel).includes(version)
+  if (!belongsTo(log, version, channel) || hasNoPath(log, peer)) return false
+  // A version that has left the upgrade path still counts its failures.
+  return (
+    version < running ||
+    upgradePathOf(log, channel, running).includes(version) ||
+    !upgradePathOf(log, channel).includes(version)
+  )
 }
 
 /** Returns these versions and all whose changes they contain, in ascending order. A superseded version is not among the latter. */

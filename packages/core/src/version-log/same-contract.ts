@@ -7,7 +7,7 @@ import {
   supersederOf,
   type Lineage,
   type VersionLog,
-  wayOf
+  upgradePathOf
 } from './version-log.js'
 import { belongsTo, channelOf } from './channels.js'
 
@@ -80,7 +80,7 @@ export function callsContract(
   contractId: string | undefined
 ): boolean {
   return log.slice(Math.max(lineage.since, Math.min(floor, log.length)) - 1).some(({ version }) => {
-    if (version > running && !wayOf(log, channelOf(lineage), running).includes(version)) return false
+    if (version > running && !upgradePathOf(log, channelOf(lineage), running).includes(version)) return false
     if (version < running && !belongsTo(log, version, channelOf(lineage)) && version !== floor) return false
     const { className, codeVersion } = classAt(log, lineage, version)
     // A repair has one class upgrade for each start, and the peer may have taken any of them.

@@ -121,20 +121,20 @@ export function versionBefore(
 
 /** Returns all versions on an object's upgrade path to the given version, in ascending order. Both ends are included. */
 export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number): readonly number[] {
-  const way: number[] = []
-  for (let v = version; v >= lineage.since; v = versionBefore(log, lineage, v)) way.push(v)
-  return way.reverse()
+  const path: number[] = []
+  for (let v = version; v >= lineage.since; v = versionBefore(log, lineage, v)) path.push(v)
+  return path.reverse()
 }
 
 /**
- * Returns the lowest later version that supersedes this one (§4), or undefined. A version is not superseded while it is on the way of
+ * Returns the lowest later version that supersedes this one (§4), or undefined. A version is not superseded while it is on the upgrade path of
  * `channel`, or by default on that of any channel.
  */
 export function supersederOf(log: VersionLog, version: number, channel?: string): number | undefined {
   for (let v = version + 1; v <= log.length; v++) {
     if (!entryOf(log, v).descriptor.supersedes.includes(version)) continue
-    const ways = hasChannels(log) ? (channel === undefined ? channelsOfLog(log) : [channel]) : []
-    return ways.some(each => wayOf(log, each).includes(version)) ? undefined : v
+    const paths = hasChannels(log) ? (channel === undefined ? channelsOfLog(log) : [channel]) : []
+    return paths.some(each => upgradePathOf(log, each).includes(version)) ? undefined : v
   }
   return undefined
 }
@@ -144,8 +144,8 @@ interface Channels {
   /** The first version that names channels, or Infinity. */
   readonly since: number
   readonly newest: ReadonlyMap<string, number>
-  /** The results of `wayOf`, by channel and start. */
-  readonly ways: Map<string, readonly number[]>
+  /** The results of `upgradePathOf`, by channel and start. */
+  readonly paths: Map<string, readonly number[]>
 }
 
 const channelsByLog = new WeakMap<VersionLog, Channels>()
@@ -158,7 +158,7 @@ function channelsIn(log: VersionLog): Channels {
   for (const { version, descriptor } of log)
     if (version < since || descriptor.channels !== undefined)
       for (const each of channelsOf(descriptor)) newest.set(each, version)
-  const channels = { since, newest, ways: new Map<string, readonly number[]>() }
+  const channels = { since, newest, paths: new Map<string, readonly number[]>() }
   channelsByLog.set(log, channels)
   return channels
 }
@@ -187,21 +187,21 @@ export function isOfferedTo(log: VersionLog, version: number, channel: string): 
 }
 
 /**
- * Returns the versions that a peer of a channel installs after `running`, in order (§4). Without `running`, it is the whole way of the
- * channel. The way is empty if no upgrades lead from `running` to the newest version of the channel.
+ * Returns the versions that a peer of a channel installs after `running`, in order (§4). Without `running`, it is the whole upgrade path of the
+ * channel. It is empty if no upgrades lead from `running` to the newest version of the channel.
  */
-export function wayOf(log: VersionLog, channel: string, running = 0): readonly number[] {
-  const { newest, ways } = channelsIn(log)
+export function upgradePathOf(log: VersionLog, channel: string, running = 0): readonly number[] {
+  const { newest, paths } = channelsIn(log)
   let version = newest.get(channel) ?? 0
   // Other peers can invent any number of channels and versions, so those must not fill the cache.
   if (version <= running) return []
   const key = `${channel} ${running}`
-  const known = ways.get(key)
+  const known = paths.get(key)
   if (known !== undefined) return known
-  const way: number[] = []
-  for (; version > running; version = versionBefore(log, { ran: [running], channel }, version)) way.push(version)
-  const found = version === running ? way.reverse() : []
-  ways.set(key, found)
+  const path: number[] = []
+  for (; version > running; version = versionBefore(log, { ran: [running], channel }, version)) path.push(version)
+  const found = version === running ? path.reverse() : []
+  paths.set(key, found)
   return found
 }
 
@@ -289,14 +289,14 @@ function findClass(log: VersionLog, lineage: Lineage, version: number): ClassAt 
 }
 
 function searchClass(log: VersionLog, lineage: Lineage, version: number): ClassAt | undefined {
-  const way = upgradePathTo(log, lineage, version)
-  return classAlong(log, lineage, way) ?? classAlong(log, lineage, [lineage.since, ...way])
+  const path = upgradePathTo(log, lineage, version)
+  return classAlong(log, lineage, path) ?? classAlong(log, lineage, [lineage.since, ...path])
 }
 
-function classAlong(log: VersionLog, lineage: Lineage, way: readonly number[]): ClassAt | undefined {
+function classAlong(log: VersionLog, lineage: Lineage, path: readonly number[]): ClassAt | undefined {
   let at: ClassAt | undefined
   let before: number | undefined
-  for (const v of way) {
+  for (const v of path) {
     const { descriptor } = entryOf(log, v)
     const upgrade: ClassUpgrade | undefined =
       at === undefined

@@ -35,7 +35,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
             'Skips version': approval.skips?.join(', '),
             Loss: approval.loss,
             Pause: approval.pause,
-            'Way back': approval.back
+            Rollback: approval.back
           }}
         />
       )}

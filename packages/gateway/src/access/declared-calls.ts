@@ -3,7 +3,7 @@ import {
   declaresCalls,
   floorOf,
   hasJoined,
-  isOffWay,
+  isOffPath,
   mayInstall,
   servedRange,
   type PeerState
@@ -11,17 +11,17 @@ import {
 import type { Hello } from '@instar/rpc'
 
 /**
- * Returns why a member of a private network may not call this peer, or undefined if it may. A release on this peer's way must declare the
+ * Returns why a member of a private network may not call this peer, or undefined if it may. A release on this peer's upgrade path must declare the
  * call, and it must be neither stopped nor failed here. The declaration counts until this peer has retired that release, because the caller
  * may still run it.
  */
 export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string, hello: Hello): CallError | undefined {
   const { log, lineage, running } = state
-  const way = log
+  const path = log
     .slice(Math.max(1, servedRange(state)?.[0] ?? floorOf(state)) - 1)
     .map(each => each.version)
-    .filter(version => version === running || !isOffWay(state, version))
-  const first = lineage && way.find(version => declaresCalls(log, callerClass, lineage.className, version))
+    .filter(version => version === running || !isOffPath(state, version))
+  const first = lineage && path.find(version => declaresCalls(log, callerClass, lineage.className, version))
   // A queued call is dropped after a refusal, so it must wait if the declaration may be on its way.
   const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
   if (first !== undefined)

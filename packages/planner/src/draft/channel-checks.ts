@@ -1,4 +1,4 @@
-// Checks that each member has a way to a release, and asks where a wrong guess would run older code on newer data (§4).
+// Checks that each member has an upgrade path to a release, and asks where a wrong guess would run older code on newer data (§4).
 import {
   ancestryOf,
   baseOf,
@@ -8,7 +8,7 @@ import {
   classesAt,
   entryOf,
   getsVersion,
-  hasNoWay,
+  hasNoPath,
   InstarError,
   isSameJson,
   layoutOf,
@@ -18,11 +18,11 @@ import {
   shortPeer,
   stableChannel,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import {
   admittedPeersOf,
   badVersionsOf,
@@ -63,15 +63,15 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], start: 
 
 /**
  * Returns further versions from which the next version upgrades without a word of the author, so that their peers can change to its channels.
- * A version that has a way already keeps that way.
+ * A version that has an upgrade path already keeps it.
  */
-export function furtherStartsOf(log: VersionLog, place: PlaceOnWay, status: PeerStatus): readonly number[] {
+export function furtherStartsOf(log: VersionLog, place: PlaceOnPath, status: PeerStatus): readonly number[] {
   const parents = parentsOfPlace(place)
   const channels = Object.keys(place.channels ?? {})
-  const hasWay = (channel: string, start: number): boolean =>
+  const hasPath = (channel: string, start: number): boolean =>
     leadsTo(log, channel, start, place.channels?.[channel] ?? 1)
   const places = admittedPeersOf(status).flatMap(each =>
-    channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasWay(channelOf(each), at)) : []
+    channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
   // A peer that stays on an old version may have passed the numbers of updates.
   const passed = log
@@ -79,11 +79,11 @@ export function furtherStartsOf(log: VersionLog, place: PlaceOnWay, status: Peer
     .filter(
       each =>
         updateAt(log, each) !== undefined &&
-        wayOf(log, stableChannel).includes(each) &&
+        upgradePathOf(log, stableChannel).includes(each) &&
         parents.includes(serviceVersionAt(log, each))
     )
   const others = [...passed, ...channelsOfLog(log).flatMap(each => newestOf(log, each) ?? [])].filter(
-    start => !channels.some(each => hasWay(each, start))
+    start => !channels.some(each => hasPath(each, start))
   )
   return [...new Set([...places, ...others])].filter(
     start =>
@@ -95,13 +95,13 @@ export function furtherStartsOf(log: VersionLog, place: PlaceOnWay, status: Peer
   )
 }
 
-/** Whether a peer of a channel gets from `start` to `base`. A new channel has the way of the version from which it starts. */
+/** Whether a peer of a channel gets from `start` to `base`. A new channel has the upgrade path of the version from which it starts. */
 function leadsTo(log: VersionLog, channel: string, start: number, base: number): boolean {
   const before = log.slice(0, base)
   const { descriptor } = entryOf(log, base)
   const names = channelsOf(descriptor)
   return (
-    wayOf(
+    upgradePathOf(
       before,
       names.includes(channel) ? channel : (names.find(each => each === stableChannel) ?? names[0] ?? channel),
       start
@@ -112,7 +112,7 @@ function leadsTo(log: VersionLog, channel: string, start: number, base: number):
 /** Asks whether a release for other channels is built on the newest stable version, if that is open. */
 export function baseQuestions(
   log: VersionLog,
-  { channels = {}, supersedes }: PlaceOnWay,
+  { channels = {}, supersedes }: PlaceOnPath,
   status: PeerStatus
 ): Question[] {
   const stable = newestStableOf(log, status)
@@ -127,11 +127,11 @@ export function baseQuestions(
         each =>
           [channel, stableChannel].includes(channelOf(each)) &&
           serviceVersionAt(log, Math.min(each.floor, log.length)) < serviceVersionAt(log, stable) &&
-          wayOf(log, stableChannel).includes(each.floor)
+          upgradePathOf(log, stableChannel).includes(each.floor)
       )
       const bad = badVersionsOf(log, status).find(each => each.version <= stable)
       if (bad !== undefined)
-        return ask(bad.cause, wayOf(log, stableChannel).findLast(each => each < bad.version) ?? 1, stable)
+        return ask(bad.cause, upgradePathOf(log, stableChannel).findLast(each => each < bad.version) ?? 1, stable)
       if (behind === undefined) return []
       return ask(
         `This is the first release of the channel ${channel}, and peer ${shortPeer(behind.peer)} still has version ${behind.floor}`,
@@ -171,12 +171,12 @@ export function repairQuestions(log: VersionLog, status: PeerStatus): Question[]
 }
 
 /**
- * Asks about each version whose members would lose their way. Members that had none before only get a note, because the change of their
+ * Asks about each version whose members would lose their upgrade path. Members that had none before only get a note, because the change of their
  * channel must not block a fix for all others. Without channels, only live members count.
  *
  * @param log all versions, with the new one as the last
  */
-export function checkWays(
+export function checkPaths(
   log: VersionLog,
   status: PeerStatus,
   { from = [] }: RepairOptions
@@ -186,13 +186,13 @@ export function checkWays(
   const before = log.slice(0, -1)
   const left = (channels === undefined ? livePeersOf(status) : admittedPeersOf(status))
     .filter(each => each.running < log.length && channelsOf(descriptor).includes(channelOf(each)))
-    .filter(each => (channels !== undefined && hasNoWay(log, each)) || isWithoutUpgrade(log, each, log.length))
+    .filter(each => (channels !== undefined && hasNoPath(log, each)) || isWithoutUpgrade(log, each, log.length))
   const found = { questions: new Array<Question>(), hints: new Array<string>() }
   for (const [version, peers] of Map.groupBy(left, each => each.running)) {
-    const facts = `This release has no way from version ${version}, which runs at ${namePeers(peers.map(each => each.peer))}.`
-    const hadWay = peers.some(each => newestOf(before, channelOf(each)) === undefined || !hasNoWay(before, each))
+    const facts = `This release has no upgrade path from version ${version}, which runs at ${namePeers(peers.map(each => each.peer))}.`
+    const hadPath = peers.some(each => newestOf(before, channelOf(each)) === undefined || !hasNoPath(before, each))
     const isLeft =
-      !hadWay || (channels !== undefined && from.some(each => each.version === version && each.entry === 'none'))
+      !hadPath || (channels !== undefined && from.some(each => each.version === version && each.entry === 'none'))
     const mayRead =
       [baseOf(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
       peers.every(peer => classes.some(each => [each.oldClass, each.newClass].includes(peer.class))) &&
@@ -225,7 +225,7 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
   // With channels, the author may leave members behind.
   const [first] = [
     ...repairQuestions(log, status),
-    ...((reverts ?? channels) ? [] : checkWays(log, status, {}).questions)
+    ...((reverts ?? channels) ? [] : checkPaths(log, status, {}).questions)
   ]
   if (first !== undefined)
     throw new InstarError(

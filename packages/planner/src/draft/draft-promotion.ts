@@ -14,7 +14,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import { canTakeOver, furtherStartsOf, hasSameContracts } from './channel-checks.js'
-import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import type { StartModule } from './superseding.js'
 import { admittedPeersOf, badVersionsOf, haltOf, serviceVersionAt, troubleAt } from '../roll-out/roll-out.js'
@@ -60,7 +60,7 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
 async function draftWithCode(
   promoted: number,
   bases: readonly number[],
-  place: PlaceOnWay,
+  place: PlaceOnPath,
   choices: PromotionChoices,
   knowledge: Knowledge
 ): Promise<Draft> {
@@ -126,7 +126,7 @@ function untriedHints(version: number, { log, status }: Knowledge): string[] {
 /** Asks about each channel whose newest release the promotion would take away. @throws InstarError BadInput if no answer would help */
 function fixQuestions(
   promoted: number,
-  { channels, mainBase }: PlaceOnWay,
+  { channels, mainBase }: PlaceOnPath,
   answered: readonly number[],
   log: VersionLog
 ): Question[] {

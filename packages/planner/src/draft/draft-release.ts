@@ -19,8 +19,8 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import { type StartModule } from './superseding.js'
-import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
-import { baseQuestions, checkWays, furtherStartsOf, repairQuestions } from './channel-checks.js'
+import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
+import { baseQuestions, checkPaths, furtherStartsOf, repairQuestions } from './channel-checks.js'
 import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
 import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
 import { askAtOnce, assertAnswered, type Question } from './questions.js'
@@ -77,7 +77,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
 export function checkDraft(draft: Draft, own: readonly Question[], choices: RepairOptions, status: PeerStatus): Draft {
   // The answer to this question changes all others.
   assertAnswered(repairQuestions(draft.log, status))
-  const { questions, hints } = checkWays(draft.log, status, choices)
+  const { questions, hints } = checkPaths(draft.log, status, choices)
   assertAnswered([...questions, ...own])
   return { ...draft, hints: [...draft.hints, ...hints, ...leftOutHints(draft, status), ...changeHints(draft, status)] }
 }
@@ -86,7 +86,7 @@ export function checkDraft(draft: Draft, own: readonly Question[], choices: Repa
 async function readSources(
   sources: readonly Source[],
   base: number,
-  { mainBase }: PlaceOnWay,
+  { mainBase }: PlaceOnPath,
   knowledge: Knowledge
 ): Promise<StartModule[]> {
   const modules: StartModule[] = []
@@ -106,7 +106,7 @@ async function readSources(
 /** Gives the code without `--from` also to the versions of `--reads`, and to those of other channels that it can take over. */
 function withFurtherStarts(
   code: readonly StartModule[],
-  place: PlaceOnWay,
+  place: PlaceOnPath,
   { from = [], reads = [] }: RepairOptions,
   { log, status }: Knowledge
 ): StartModule[] {
@@ -126,7 +126,7 @@ function withFurtherStarts(
 }
 
 /** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
-function newestCodeOf({ channels, mainBase, includes }: PlaceOnWay, { log, status }: Knowledge): readonly number[] {
+function newestCodeOf({ channels, mainBase, includes }: PlaceOnPath, { log, status }: Knowledge): readonly number[] {
   const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
     if (newestOf(log, channel) === undefined) return base
     return (

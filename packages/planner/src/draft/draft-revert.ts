@@ -13,12 +13,12 @@ import {
   shortPeer,
   stableChannel,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type VersionLog
 } from '@instar/core'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import { codeOf, type StartModule } from './superseding.js'
-import { placeAfter, type PlaceOnWay } from './place-on-way.js'
+import { placeAfter, type PlaceOnPath } from './place-on-path.js'
 import {
   admittedPeersOf,
   badVersionsOf,
@@ -52,7 +52,7 @@ export interface RevertChoices extends Omit<ReleaseTerms, 'title'> {
 export interface RevertTarget {
   readonly version: number
   readonly channel: string
-  readonly place: PlaceOnWay
+  readonly place: PlaceOnPath
 }
 
 /** Returns the channels in which a revert takes a release back. A halt stops a version in all channels, so they all go back. */
@@ -73,10 +73,10 @@ export function revertTargetOf(
 ): RevertTarget {
   const version = serviceVersionAt(log, newestOf(log, channel) ?? 1)
   const first = badVersionsOf(log, status, channel).find(each => !each.isResumed)?.version ?? version
-  const mainBase = wayOf(log, channel).findLast(each => each < first) ?? 1
+  const mainBase = upgradePathOf(log, channel).findLast(each => each < first) ?? 1
   const place = placeAfter(log, { [channel]: mainBase })
   const members = admittedPeersOf(status).filter(each => channelOf(each) === channel)
-  // One way back can fail at a peer, and the authors then try the other.
+  // One kind of rollback can fail at a peer, and the authors then try the other.
   const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw new InstarError(
@@ -122,7 +122,7 @@ export async function draftRevert(
 }
 
 /** Whether a class has code at `version` that a revert to `mainBase` must replace. An earlier revert has the old code already. */
-function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnWay): boolean {
+function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnPath): boolean {
   if (!supersedes.includes(version)) return false
   const [good, now] = [mainBase, version].map(each => classesAt(log, each).get(name))
   const isOldCode = isSameJson(codeOf(now), codeOf(good))
@@ -130,7 +130,7 @@ function isBadCode(log: VersionLog, name: string, version: number, { mainBase, s
 }
 
 /** Returns the values of `--on` that work for the peers that run a class at `version`. */
-function revertDataAt(log: VersionLog, name: string, version: number, place: PlaceOnWay): RevertData[] {
+function revertDataAt(log: VersionLog, name: string, version: number, place: PlaceOnPath): RevertData[] {
   const [good, now] = [place.mainBase, version].map(each => classesAt(log, each).get(name))
   if (now?.program === undefined || !isBadCode(log, name, version, place)) return []
   const works = {
@@ -140,7 +140,7 @@ function revertDataAt(log: VersionLog, name: string, version: number, place: Pla
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnWay, members: readonly PeerProgress[]): void {
+function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnPath, members: readonly PeerProgress[]): void {
   if (
     on === 'snapshot' &&
     members.some(
@@ -170,7 +170,7 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
 /** Returns the code of version `mainBase` for each class that has changed since, with the starts that `--on` adds or removes. */
 async function previousModules(
   knowledge: Knowledge,
-  place: PlaceOnWay,
+  place: PlaceOnPath,
   on: RevertData | undefined
 ): Promise<StartModule[]> {
   const [{ log }, { mainBase }] = [knowledge, place]
@@ -187,7 +187,7 @@ async function previousModules(
   return modules
 }
 
-async function draftPrevious(place: PlaceOnWay, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
+async function draftPrevious(place: PlaceOnPath, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
   const { log } = knowledge
   const { on } = choices
   const modules = await previousModules(knowledge, place, on)

@@ -42,7 +42,7 @@ import {
   isChosen
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
-import { parentsOfPlace } from './place-on-way.js'
+import { parentsOfPlace } from './place-on-path.js'
 import { admittedPeersOf, livePeersOf, runsService } from '../roll-out/roll-out.js'
 import { routelessClass, withoutUpgrade, type Knowledge, type ReleaseTerms } from './inputs.js'
 import { rollbackModeOf } from './rollback-mode.js'

@@ -17,7 +17,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import { otherSteps, type RepairOptions } from './inputs.js'
-import { builtOn } from './place-on-way.js'
+import { builtOn } from './place-on-path.js'
 import type { Question } from './questions.js'
 
 /**

@@ -16,11 +16,11 @@ import {
 } from '@instar/core'
 import { isReverted } from '../roll-out/roll-out.js'
 import { otherSteps, type BuiltClass, type Knowledge, type RepairOptions } from './inputs.js'
-import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 
 /** What the steps of a release follow from, besides its files. */
 export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<RepairOptions, 'reads' | 'had'> {
-  readonly place: PlaceOnWay
+  readonly place: PlaceOnPath
   /** The versions on which the code is built. Default: the parents of `place`. */
   readonly builtOn?: readonly number[]
 }

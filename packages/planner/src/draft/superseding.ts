@@ -9,7 +9,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { defaultStartsOf, type PlaceOnWay } from './place-on-way.js'
+import { defaultStartsOf, type PlaceOnPath } from './place-on-path.js'
 import type { BuiltClass } from './inputs.js'
 
 // Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
@@ -40,7 +40,7 @@ export interface BuiltStart {
 export async function assignStarts(
   modules: readonly StartModule[],
   log: VersionLog,
-  place: PlaceOnWay,
+  place: PlaceOnPath,
   changeAt: (module: StartModule, start: number) => Promise<ClassChange>
 ): Promise<readonly BuiltStart[]> {
   const starts = [

@@ -9,7 +9,7 @@ import {
   shortPeer,
   supersederOf,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type VersionLog,
   adviceOn,
   adviceOnSkip,
@@ -108,13 +108,13 @@ function isBusy({ versions }: PeerProgress): boolean {
 function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
   const { floor, running, versions } = at
   // Only a repair ends a trial. After a change of the channel, the next version need not be one.
-  const [next] = wayOf(log, channelOf(at), running)
+  const [next] = upgradePathOf(log, channelOf(at), running)
   const isUnrepaired = next !== undefined && !entryOf(log, next).descriptor.supersedes.includes(running)
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
-    const isOnWay =
+    const isOnPath =
       (version === running && isUnrepaired) ||
       (supersederOf(log, version, channelOf(at)) === undefined && getsVersion(log, at, version))
-    if (!isOnWay || updateAt(log, version) !== undefined) continue
+    if (!isOnPath || updateAt(log, version) !== undefined) continue
     const halt = haltOf(status, version)
     const there = versions.find(each => each.version === version)
     if (halt === undefined && there?.code === 'skipped') continue

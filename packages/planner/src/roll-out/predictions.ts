@@ -20,7 +20,7 @@ import {
   stepWords,
   supersederOf,
   upgradeAt,
-  wayOf,
+  upgradePathOf,
   type StepPlan,
   type VersionLog
 } from '@instar/core'
@@ -43,7 +43,7 @@ export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, v
   const lineage = { ...found, ran: [at.running], channel: at.channel }
   const record = [...leastRecord(stepsAt(log, lineage, at.running)), ...(at.extraSteps ?? [])]
   const unusable = new Set(status.trust.halts.map(each => each.version))
-  for (const each of wayOf(log, channelOf(at), at.running)) {
+  for (const each of upgradePathOf(log, channelOf(at), at.running)) {
     const upgrade = upgradeAt(log, lineage, each)
     if (upgrade === undefined) continue
     if (haltOf(status, each) !== undefined) return false
@@ -70,8 +70,8 @@ export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
   return (log.some(each => each.descriptor.steps) ? admittedPeersOf(status) : []).flatMap(member => {
     const { peer, running, extraSteps = [] } = member
     const lineage = findLineage(log, member.class, running)
-    const way = wayOf(log, channelOf(member), running)
-    if (lineage === undefined || way.at(-1) !== log.length || way.some(each => isWithoutUpgrade(log, member, each)))
+    const path = upgradePathOf(log, channelOf(member), running)
+    if (lineage === undefined || path.at(-1) !== log.length || path.some(each => isWithoutUpgrade(log, member, each)))
       return []
     let record: readonly string[] = [...leastRecord(stepsAt(log, lineage, running)), ...extraSteps]
     const steps = stepsAt(log, lineage, log.length)
@@ -83,7 +83,7 @@ export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
       name => !missing.includes(name) && earlier.find(each => Object.hasOwn(each, name))?.[name] !== steps.files[name]
     )
     const unusable = new Set(status.trust.halts.map(each => each.version))
-    for (const version of way.slice(0, -1)) {
+    for (const version of path.slice(0, -1)) {
       const passed = planSteps(log, lineage, version, record, unusable)
       if ((passed.obstacle ?? failureAt(member, version)) === undefined) record = passed.record
       else unusable.add(version)

@@ -2,13 +2,13 @@ import {
   channelOf,
   findLineage,
   getsVersion,
-  hasNoWay,
+  hasNoPath,
   hasService,
   lacksUpgrade,
   newestOf,
   stableChannel,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type VersionLog,
   announcedProblems,
   isDoubt,
@@ -79,7 +79,7 @@ export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
   return admittedPeersOf(status).filter(each => each.reachable)
 }
 
-/** Returns the live peers that get a version: those of its channels that have a way to it. */
+/** Returns the live peers that get a version: those of its channels that have an upgrade path to it. */
 export function peersGetting(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
   return livePeersOf(status).filter(each => getsVersion(log, each, version))
 }
@@ -143,9 +143,9 @@ export interface BadVersion {
   readonly isResumed: boolean
 }
 
-/** Returns the bad versions on the way of a channel, lowest first. A version no longer counts once the local peer is past it. */
+/** Returns the bad versions on the upgrade path of a channel, lowest first. A version no longer counts once the local peer is past it. */
 export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
-  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel && !hasNoWay(log, each))
+  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel && !hasNoPath(log, each))
   const live = members.filter(each => each.reachable)
   const newest = newestOf(log, channel) ?? 1
   // A later version can keep a committed one from starting. If no live peer still waits for that one, it blocks no release.
@@ -163,7 +163,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = sta
     peers.length === 0 && channel !== stableChannel ? newest : 0
   )
   const floor = members.find(each => each.peer === status.peer)?.floor ?? highest
-  return wayOf(log, channel).flatMap(version => {
+  return upgradePathOf(log, channel).flatMap(version => {
     if (version < Math.max(2, serviceVersionAt(log, floor)) || updateAt(log, version) !== undefined) return []
     const troubleAmong = (some: readonly PeerProgress[]) =>
       [failureAt, doubtAt].flatMap(at => some.map(each => at(each, version))).find(Boolean)
@@ -176,7 +176,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = sta
 /** Returns the newest version of the stable channel that `instar revert` has not taken back. */
 export function newestStableOf(log: VersionLog, status: PeerStatus): number {
   const reverted = badVersionsOf(log, status).find(each => isReverted(status, each.version))?.version ?? Infinity
-  return wayOf(log, stableChannel).findLast(each => each < reverted) ?? 1
+  return upgradePathOf(log, stableChannel).findLast(each => each < reverted) ?? 1
 }
 
 /** Whether a version has no upgrade for this peer. */

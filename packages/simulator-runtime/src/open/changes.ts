@@ -55,7 +55,7 @@ function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: 
     const from = now
     const { to, made } = afterUpgrade(init, step, from)
     const record = async (): Promise<StoredMeta> => {
-      now = await withWayBack(init, from, to)
+      now = await withRollback(init, from, to)
       if (step !== steps.at(-1))
         return writeRecord(init, { className, meta: { ...start, walked: { className: plan.className, meta: now } } })
       // The operator can restore the old state. With a copy for the rollback, it is listed at the commit.
@@ -66,7 +66,7 @@ function* upgrades(init: RecordInit, { className, meta: { walked, ...start } }: 
   }
 }
 
-/** Whether the progress of an interrupted upgrade still fits the plan's steps and its way back. */
+/** Whether the progress of an interrupted upgrade still fits the plan's steps and its rollback. */
 function canResume({ steps, rollback }: HostPlan, from: number, { current, chainId, before }: StateMeta): boolean {
   const isOnTheWay = steps.slice(0, -1).some(step => step.to === current && step.chainId === chainId)
   const isSameRollback = before?.current === (rollback?.by === 'copy' ? rollback.to : undefined)
@@ -101,7 +101,7 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
 }
 
 /** Adds the copy for a rollback. An upgrade through several versions keeps the copy from before its first step. */
-async function withWayBack(init: RecordInit, from: StateMeta, { before: _old, ...to }: StateMeta): Promise<StateMeta> {
+async function withRollback(init: RecordInit, from: StateMeta, { before: _old, ...to }: StateMeta): Promise<StateMeta> {
   const { rollback } = init.plan
   if (rollback?.by !== 'copy') return to
   const before = from.before?.current === rollback.to ? from.before : ownFieldsOf(from)

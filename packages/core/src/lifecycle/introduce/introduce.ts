@@ -23,7 +23,7 @@ import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { inSentence, reasonCodeOf, type Words } from '../../reason.js'
-import { isOffWay } from '../../state/way.js'
+import { isOffPath } from '../../state/upgrade-path.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
@@ -196,7 +196,7 @@ function checkMachine(turn: Turn, progress: VersionProgress, step: PreflightStep
 function isUndecided(state: PeerState, version: number): boolean {
   const { versions, running } = state
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)
-  return between.some(each => isSwitching(each.phase) && isOffWay(state, each.version))
+  return between.some(each => isSwitching(each.phase) && isOffPath(state, each.version))
 }
 
 function rehearse(turn: Turn, progress: VersionProgress): void {

@@ -54,7 +54,7 @@ function skip(turn: Turn, progress: VersionProgress, skippedFor: number): void {
   stopWork(turn, progress)
   const reason = skipReason(skippedFor)
   setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
-  // An earlier `instar peer rehearse` has tested the way through the skipped version.
+  // An earlier `instar peer rehearse` has tested the upgrade path through the skipped version.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
   stopWork(turn, later)

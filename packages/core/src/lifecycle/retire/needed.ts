@@ -19,7 +19,7 @@ import type { Now } from '../../now.js'
 import { retainedStates } from './old-states.js'
 import type { PeerState } from '../../state/state.js'
 import { belongsTo, channelOf, missingMigrations } from '../../version-log/channels.js'
-import { isOfOtherChannel, ownChannel } from '../../state/way.js'
+import { isOfOtherChannel, ownChannel } from '../../state/upgrade-path.js'
 import { stableChannel } from '../../descriptor/channel-name.js'
 import { leastRecord, missingSteps } from '../../descriptor/steps.js'
 import { lastReleaseWith, stepsAt } from '../../version-log/steps.js'
@@ -62,7 +62,7 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
 }
 
 /**
- * Returns the code that channels need: the newest of each channel, the ways of their members, and the releases with the migrations that a
+ * Returns the code that channels need: the newest of each channel, the upgrade paths of their members, and the releases with the migrations that a
  * member lacks. So an old line does not keep all releases of the others.
  */
 function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {

@@ -17,7 +17,7 @@ import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
 import type { Reason } from '../../reason.js'
 import { hasService } from '../../roster/admission.js'
-import { isOfOtherChannel, isSkippedHere } from '../../state/way.js'
+import { isOfOtherChannel, isSkippedHere } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { CountedPeer } from '../../roster/counted-peer.js'
 

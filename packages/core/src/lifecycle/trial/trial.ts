@@ -20,7 +20,7 @@ import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { heldOnTheWayTo, localStopOf } from '../../state/local-stops.js'
+import { heldOnPathTo, localStopOf } from '../../state/local-stops.js'
 import { stopOf } from '../../state/stop.js'
 import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -158,7 +158,7 @@ function stableMsOf(state: PeerState, progress: VersionProgress): number {
  */
 function missingWithoutTimeout(state: PeerState, progress: VersionProgress, now: Now): string | undefined {
   const { version } = progress
-  const held = heldOnTheWayTo(state, version)
+  const held = heldOnPathTo(state, version)
   if (held !== undefined) {
     const back = canRollBack(state, version) ? `, and \`instar halt --local ${version}\` rolls it back` : ''
     return `not committed yet: ${localStopOf(state, held)?.reason}${back}`

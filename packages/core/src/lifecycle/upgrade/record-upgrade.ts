@@ -8,7 +8,7 @@ import { recentCrashes } from '../../health/crashes.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { operatorRollback, rollBack } from '../trial/trial.js'
-import { heldOnTheWayTo } from '../../state/local-stops.js'
+import { heldOnPathTo } from '../../state/local-stops.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import type { Reason } from '../../reason.js'
@@ -30,7 +30,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
-  followWay(turn)
+  followPath(turn)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
   const crashesBefore = recentCrashes(state, turn.now.monoMs).length
   // Crashes of the old code do not count against the new one.
@@ -43,7 +43,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
     beginTrial(turn, progress, crashesBefore, replaced)
   }
   // The hold came too late to cancel the switch.
-  if (heldOnTheWayTo(state, version) !== undefined) rollBack(turn, version, operatorRollback)
+  if (heldOnPathTo(state, version) !== undefined) rollBack(turn, version, operatorRollback)
 }
 
 /**
@@ -93,7 +93,7 @@ function keepWalkedVersions(turn: Turn, left: number, lineage: Lineage): void {
 }
 
 /** Updates the object's lineage. An upgrade or a change of the channel can change the start from which it gets a later version. */
-export function followWay(turn: Turn): void {
+export function followPath(turn: Turn): void {
   const { state } = turn
   const before = state.lineage
   updateRanVersions(state)

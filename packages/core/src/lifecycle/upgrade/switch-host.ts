@@ -17,7 +17,7 @@ import { failIntroduction } from '../../hosting/probation.js'
 import type { Fact, SwitchOutcome } from '../../state/input.js'
 import { isStopped, isSwitching, type Phase } from '../../phase.js'
 import { recordUpgradeTo, leave } from './record-upgrade.js'
-import { heldOnTheWayTo } from '../../state/local-stops.js'
+import { heldOnPathTo } from '../../state/local-stops.js'
 import { stopOf } from '../../state/stop.js'
 import { needsRefusedVersion } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
@@ -133,7 +133,7 @@ function cancelIfUnwanted(turn: Turn): void {
   const isUnwanted =
     purpose === 'upgrade'
       ? stopOf(state, version) !== undefined ||
-        heldOnTheWayTo(state, version) !== undefined ||
+        heldOnPathTo(state, version) !== undefined ||
         (walk !== undefined && isWalkStopped(state, walk))
       : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
   if (!isUnwanted) return

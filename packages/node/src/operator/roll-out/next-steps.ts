@@ -14,7 +14,7 @@ import {
   type PeerState,
   channelsOf,
   hasChannels,
-  isOffWay,
+  isOffPath,
   newestOf,
   stableChannel,
   planSkips,
@@ -57,9 +57,9 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
   const { version, phase, isUpdate } = progress
   const scope = localStopOf(state, version)?.scope
   const approval = awaitedApprovalOf(state, progress)
-  const isOver = isUpdate ? supersederOf(state.log, version) !== undefined : isOffWay(state, version)
+  const isOver = isUpdate ? supersederOf(state.log, version) !== undefined : isOffPath(state, version)
   const isPending = isAhead(state, progress) && !isOver
-  const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffWay(state, each))
+  const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffPath(state, each))
   if (scope === 'all') yield ['resume', 'Resume', 'This peer ends its hold on all versions.', { body: {} }]
   if (approval?.loss !== undefined)
     yield ['approve', 'Approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky]

@@ -16,7 +16,7 @@ import {
   toClause,
   bundlesOfVersion,
   wholeWords,
-  isOffWay,
+  isOffPath,
   adviceHere,
   admittedPeers,
   announcedProblems,
@@ -108,7 +108,7 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
 /** Reports a roll-out that has failed, or that a doubt holds. Every peer reports it, even one that has committed the version. */
 function troubleElsewhere(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
   // The peers that wait for an update of Instar report its failures.
-  if (isOffWay(state, version) || updateAt(state.log, version) !== undefined) return []
+  if (isOffPath(state, version) || updateAt(state.log, version) !== undefined) return []
   const failed = alarmingFailures(state, version, now)
   const inDoubt = haltOrForkOf(state, version) === undefined ? alarmingDoubts(state, version, now) : []
   return [failed, inDoubt].flatMap(peers =>

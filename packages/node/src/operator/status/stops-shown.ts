@@ -11,7 +11,7 @@ import {
   lacksConsent,
   type PeerState,
   channelWaitOf,
-  isOffWay,
+  isOffPath,
   newestOf,
   ownChannel,
   obstacleToApproval
@@ -66,7 +66,7 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOn
       .filter(
         ({ version }) =>
           version === state.running ||
-          (updateAt(state.log, version) ? supersederOf(state.log, version) === undefined : !isOffWay(state, version))
+          (updateAt(state.log, version) ? supersederOf(state.log, version) === undefined : !isOffPath(state, version))
       )
       .filter(({ version }) => !isOutdatedUpdate(state.log, version))
       .map(halt => haltProblem(state, halt))
@@ -88,7 +88,7 @@ function flawedRepairs({ log }: Readonly<PeerState>): ProblemRecord[] {
 function missingUpgrades(state: Readonly<PeerState>): ProblemRecord[] {
   const { log, running } = state
   return log
-    .filter(({ version }) => isLeftBehind(state, version) && !isOffWay(state, version))
+    .filter(({ version }) => isLeftBehind(state, version) && !isOffPath(state, version))
     .flatMap(({ version }) => {
       const revert = snapshotRevertOf(state, version)
       if (revert === undefined && lacksConsent(state, version)) return []

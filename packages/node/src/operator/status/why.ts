@@ -35,7 +35,7 @@ import {
   type PeerState,
   type VersionProgress,
   channelWaitOf,
-  isOffWay,
+  isOffPath,
   ownChannel,
   usesChannels,
   versionBefore,
@@ -190,7 +190,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     return undefined
   for (let earlier = state.running; earlier < version; earlier++) {
     const progress = state.versions.get(earlier)
-    if (progress === undefined || progress.phase === 'committed' || isOffWay(state, earlier)) continue
+    if (progress === undefined || progress.phase === 'committed' || isOffPath(state, earlier)) continue
     if (planSkips(state, version).get(earlier) === version && obstacleToApproval(state, version) === undefined)
       return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined

@@ -45,7 +45,7 @@ function stateWith(log: VersionLog) {
 test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
   ['leads everybody on', [[], [], [2], [3, 2]], []],
   [
-    'leaves peers without a way',
+    'leaves peers without an upgrade path',
     [[], [], [2], [3]],
     [
       'Version 4 does not give every peer a valid upgrade path: version 3 supersedes version 2, so version 4 has to supersede it too: lower versions have no other path. Its authors have to publish another one that supersedes it.'

@@ -7,22 +7,22 @@ import {
   entryOf,
   findLineage,
   hasChannels,
-  hasNoWay,
+  hasNoPath,
   lacksUpgrade,
   newestOf,
-  wayOf,
+  upgradePathOf,
   type VersionLog
 } from '@instar/core'
 
-/** The way of the members of one channel that run the same version. A channel without members has the way of a newcomer. */
-export interface WayPlan {
+/** The upgrade path of the members of one channel that run the same version. A channel without members has the upgrade path of a newcomer. */
+export interface PathPlan {
   readonly channel: string
   readonly running: number
   readonly peersCount: number
   /** The versions to come. */
   readonly versions: readonly number[]
   /** Set if no upgrades lead to the newest version of the channel. */
-  readonly hasNoWay?: true
+  readonly hasNoPath?: true
 }
 
 interface Member {
@@ -30,8 +30,8 @@ interface Member {
   readonly running: number
 }
 
-/** Lists the ways in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
-export function planWays(log: VersionLog, members: readonly Member[]): WayPlan[] | undefined {
+/** Lists the upgrade paths in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
+export function planPaths(log: VersionLog, members: readonly Member[]): PathPlan[] | undefined {
   const { descriptor } = entryOf(log, log.length)
   const channels = new Set([...channelsOfLog(log), ...members.map(channelOf)])
   if (descriptor.instar !== undefined || (!hasChannels(log) && channels.size === 1)) return undefined
@@ -43,22 +43,22 @@ export function planWays(log: VersionLog, members: readonly Member[]): WayPlan[]
       channel,
       running,
       peersCount: own.filter(each => each.running === running).length,
-      ...wayFrom(log, channel, running)
+      ...pathFrom(log, channel, running)
     }))
   })
 }
 
-function wayFrom(log: VersionLog, channel: string, running: number): Pick<WayPlan, 'versions' | 'hasNoWay'> {
+function pathFrom(log: VersionLog, channel: string, running: number): Pick<PathPlan, 'versions' | 'hasNoPath'> {
   const lineages = [...classesAt(log, running).keys()]
     .flatMap(name => findLineage(log, name, running) ?? [])
     .map(each => ({ ...each, ran: [running], channel }))
-  const way = wayOf(log, channel, running)
-  const isLeft = way.some(
+  const path = upgradePathOf(log, channel, running)
+  const isLeft = path.some(
     version =>
       entryOf(log, version).descriptor.reverts === undefined &&
       lineages.some(each => lacksUpgrade(log, each, running, version))
   )
-  if (isLeft || (newestOf(log, channel) !== undefined && hasNoWay(log, { channel, running })))
-    return { versions: [], hasNoWay: true }
-  return { versions: way }
+  if (isLeft || (newestOf(log, channel) !== undefined && hasNoPath(log, { channel, running })))
+    return { versions: [], hasNoPath: true }
+  return { versions: path }
 }

@@ -1,7 +1,7 @@
-// Says which versions are on this peer's way (§4). The peer skips all others: those that are superseded, and those of other channels.
+// Says which versions are on this peer's upgrade path (§4). The peer skips all others: those that are superseded, and those of other channels.
 import { stableChannel } from '../descriptor/channel-name.js'
-import { belongsTo, hasNoWay, channelOf } from '../version-log/channels.js'
-import { hasChannels, newestOf, supersederOf, wayOf } from '../version-log/version-log.js'
+import { belongsTo, hasNoPath, channelOf } from '../version-log/channels.js'
+import { hasChannels, newestOf, supersederOf, upgradePathOf } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
 
 type State = Readonly<PeerState>
@@ -22,7 +22,7 @@ export function channelField(state: State): { readonly channel?: string } {
   return channel === stableChannel ? {} : { channel }
 }
 
-/** Returns the channel on whose way a newcomer begins. Until its own channel has a release, that is the stable one. */
+/** Returns the channel on whose upgrade path a newcomer begins. Until its own channel has a release, that is the stable one. */
 export function channelToJoin(state: State): string {
   return newestOf(state.log, ownChannel(state)) === undefined ? stableChannel : ownChannel(state)
 }
@@ -39,7 +39,7 @@ export function supersederHere(state: State, version: number): number | undefine
 }
 
 /** Whether this peer does not install a version, or has left it out, or must get a repair of it. */
-export function isOffWay(state: State, version: number): boolean {
+export function isOffPath(state: State, version: number): boolean {
   return (
     supersederHere(state, version) !== undefined || isOfOtherChannel(state, version) || isSkippedHere(state, version)
   )
@@ -63,15 +63,15 @@ export function isOfOtherChannel(state: State, version: number): boolean {
   if (lineage === undefined) return !belongsTo(log, version, channelToJoin(state))
   const channel = ownChannel(state)
   if (supersederHere(state, version) !== undefined) return !belongsTo(log, version, channel)
-  if (version > running) return !wayOf(log, channel, running).includes(version)
+  if (version > running) return !upgradePathOf(log, channel, running).includes(version)
   return version > state.joinedAt || !belongsTo(log, version, channelToJoin(state))
 }
 
-/** Says why this peer gets no release of its channel, as a clause. Undefined if it has a way. */
+/** Says why this peer gets no release of its channel, as a clause. Undefined if it has an upgrade path. */
 export function channelWaitOf(state: State): string | undefined {
   const { log, lineage, running } = state
   const channel = ownChannel(state)
-  if (lineage === undefined || !hasNoWay(log, { channel, running })) return undefined
+  if (lineage === undefined || !hasNoPath(log, { channel, running })) return undefined
   const newest = newestOf(log, channel)
   if (newest === undefined) return `the channel ${channel} has no release yet, so this peer stays at version ${running}`
   return `this peer stays at version ${running} until the channel ${channel} has caught up, because its version ${newest} has no upgrade from there`

@@ -10,7 +10,7 @@ import {
   InstarError,
   stableChannel,
   updateAt,
-  wayOf,
+  upgradePathOf,
   type VersionLog,
   upgradePathTo,
   versionBefore
@@ -19,8 +19,8 @@ import type { PeerStatus } from '@instar/node/control'
 import { admittedPeersOf, badVersionsOf, newestStableOf } from '../roll-out/roll-out.js'
 import type { RepairOptions } from './inputs.js'
 
-/** The place of the next version on the way of each of its channels. A *base* is a version that it follows. */
-export interface PlaceOnWay {
+/** The place of the next version on the upgrade path of each of its channels. A *base* is a version that it follows. */
+export interface PlaceOnPath {
   /** Its base in each channel. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
   /** The base in the first channel. A module without `--from` is written for it. */
@@ -47,7 +47,7 @@ export function placeAfter(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
   included: readonly number[] = []
-): PlaceOnWay {
+): PlaceOnPath {
   const entries = Object.entries(bases)
   const mainBase = entries[0]?.[1] ?? log.length
   if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel))
@@ -59,7 +59,7 @@ export function placeAfter(
         .reverse(),
       includes: []
     }
-  const left = entries.flatMap(([channel, base]) => wayOf(log, channel).filter(each => each > base))
+  const left = entries.flatMap(([channel, base]) => upgradePathOf(log, channel).filter(each => each > base))
   // Peers can still run what those versions have superseded.
   const all = new Set(left.flatMap(each => [each, ...entryOf(log, each).descriptor.supersedes]))
   const supersedes = [...all].sort((a, b) => b - a)
@@ -77,7 +77,7 @@ export function placeAfter(
 }
 
 /** Returns the versions whose changes the next version contains: its bases, and the included ones. */
-export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnWay): readonly number[] {
+export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnPath): readonly number[] {
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
@@ -85,7 +85,7 @@ export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnWay
  * Returns the starts for which code without `--from` can be written, the most likely first. All parents come before a superseded version,
  * because code for a parent may repeat that version's migration.
  */
-export function defaultStartsOf(place: PlaceOnWay): readonly number[] {
+export function defaultStartsOf(place: PlaceOnPath): readonly number[] {
   return [...parentsOfPlace(place), ...place.supersedes]
 }
 
@@ -95,7 +95,7 @@ export function builtOn({ from = [] }: RepairOptions): readonly number[] {
 }
 
 /** What the author's options and the bad versions make of a release. `hints` say why it supersedes versions by default. */
-export interface ChosenPlace extends PlaceOnWay {
+export interface ChosenPlace extends PlaceOnPath {
   readonly hints: readonly string[]
 }
 
@@ -117,9 +117,9 @@ export function choosePlace(
   assertVersionsExist(log, options, channels)
   const hints = new Set<string>()
   const baseIn = (channel: string): number => {
-    const way = wayOf(log, channel)
-    const before = (version: number): number => way.findLast(each => each < version) ?? 1
-    const [newest, own] = [way.at(-1), way.findLast(each => named.includes(each))]
+    const path = upgradePathOf(log, channel)
+    const before = (version: number): number => path.findLast(each => each < version) ?? 1
+    const [newest, own] = [path.at(-1), path.findLast(each => named.includes(each))]
     if (newest === undefined)
       return (
         named[0] ?? promoted ?? (channels.includes(stableChannel) ? baseIn(stableChannel) : newestStableOf(log, status))
@@ -164,7 +164,7 @@ function assertVersionsExist(
     const isStart =
       version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
     if (!isStart) refuse(`The service has no version ${version}: correct --from.`)
-    if (entry === undefined && !channelsOfLog(log).some(each => wayOf(log, each).includes(version)))
+    if (entry === undefined && !channelsOfLog(log).some(each => upgradePathOf(log, each).includes(version)))
       refuse(
         `Version ${version} is superseded, so no release can be built on it: if your code reads its data, write --reads ${version} instead.`
       )
