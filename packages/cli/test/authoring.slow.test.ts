@@ -439,7 +439,7 @@ describe('patching a class', () => {
     expect(await patch(module)).toMatchObject({ code: 2, err: expect.stringContaining(sentence) as string })
   })
 
-  const startsOf = (out: string) =>
+  const sourceVersionsOf = (out: string) =>
     (lastObject(out)!['descriptor'] as Descriptor).classes.map(({ from, compatible, transform }) => [
       from,
       compatible,
@@ -450,7 +450,7 @@ describe('patching a class', () => {
     const repair = await patch('./faster.ts', '--supersedes', '2', '--from', '1=./counter-with-history.ts', '--json')
     expect(repair).toMatchObject({ code: 0, err: '' })
     expect(lastObject(repair.out)).toMatchObject({ version: 3, descriptor: { supersedes: [2] } })
-    expect(startsOf(repair.out)).toEqual([
+    expect(sourceVersionsOf(repair.out)).toEqual([
       [undefined, true, 'none'],
       [1, false, 'mapping']
     ])
@@ -474,7 +474,7 @@ describe('patching a class', () => {
     const repair = await patch('./mended.ts', '--supersedes', '3', '--json')
     expect(repair).toMatchObject({ code: 0, err: '' })
     expect(lastObject(repair.out)).toMatchObject({ version: 4, descriptor: { supersedes: [3] } })
-    expect(startsOf(repair.out)).toEqual([
+    expect(sourceVersionsOf(repair.out)).toEqual([
       [undefined, true, 'none'],
       [2, true, 'none']
     ])

@@ -175,7 +175,7 @@ export {
   builtRuntime,
   isLaterRelease
 } from './descriptor/runtime.js'
-export { startOf, startsOf } from './descriptor/starts.js'
+export { sourceVersionOf, sourceVersionsOf } from './descriptor/source-versions.js'
 export { getsDataFolder, obstacleToOverlap } from './descriptor/overlap.js'
 export { coverageWords, foldersOf } from './descriptor/volumes.js'
 export { removedFeatureOf } from './descriptor/removed.js'
@@ -412,7 +412,7 @@ export { isAhead, termsOf } from './state/terms.js'
 export { channelPattern, stableChannel } from './descriptor/channel-name.js'
 export { channelName } from './descriptor/fields.js'
 export { hasOwnMigration } from './descriptor/descriptor.js'
-export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/starts.js'
+export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/source-versions.js'
 export {
   channelField,
   channelToJoin,

@@ -13,7 +13,7 @@ export {
   type BuiltProgram,
   type BuiltSchedule,
   type Knowledge,
-  type NamedStart,
+  type NamedSourceVersion,
   type ReleaseTerms,
   type RepairOptions,
   type UpgradeTerms

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { type PeerStatus } from '@instar/node/control'
 import type { ClassChange } from '../src/draft/class-change.js'
 import { choosePlace, placeAfter } from '../src/draft/place-on-path.js'
-import { assignStarts, startsWithoutUpgrade, type StartModule } from '../src/draft/superseding.js'
+import { assignSourceVersions, versionsWithoutUpgrade, type ModuleFrom } from '../src/draft/superseding.js'
 
 const network = '0'.repeat(64)
 const at = '2030-01-01T00:00:00.000Z'
@@ -44,15 +44,15 @@ const log = [
 async function assign(mainBase: number, sources: readonly string[], versions = log) {
   const modules = sources.map(source => {
     const [newClass, from] = source.split('@')
-    return { source, facts: { newClass }, from: from && Number(from) } as StartModule
+    return { source, facts: { newClass }, from: from && Number(from) } as ModuleFrom
   })
-  const change = async ({ facts: { newClass } }: StartModule) =>
+  const change = async ({ facts: { newClass } }: ModuleFrom) =>
     ({ fields: { oldClass: newClass, newClass } }) as ClassChange
   const place = placeAfter(versions, { stable: mainBase })
-  const built = await assignStarts(modules, versions, place, change)
+  const built = await assignSourceVersions(modules, versions, place, change)
   return {
     starts: built.map(each => `${each.start} ${each.module.source}`),
-    missing: startsWithoutUpgrade(built, versions, mainBase, place.supersedes)
+    missing: versionsWithoutUpgrade(built, versions, mainBase, place.supersedes)
   }
 }
 

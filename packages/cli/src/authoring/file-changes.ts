@@ -10,7 +10,7 @@ import {
   parseManifest,
   plural,
   replacedBundle,
-  startOf,
+  sourceVersionOf,
   unlessMissing,
   type Descriptor,
   type Manifest,
@@ -83,9 +83,9 @@ export async function fileChangesOf(
     programFiles.find(each => each.bundle === id)?.manifest ??
     (published.includes(id) ? await publishedManifest(id, options, io) : undefined)
   const all: FileChanges[] = []
-  const lowest = Math.min(...classes.map(each => startOf(each, version)))
+  const lowest = Math.min(...classes.map(each => sourceVersionOf(each, version)))
   const compared = classes.flatMap(upgrade => {
-    const start = startOf(upgrade, version)
+    const start = sourceVersionOf(upgrade, version)
     const filesAt = (at: number) =>
       JSON.stringify(filesOfProgram(classesAt(log, at).get(upgrade.oldClass ?? '')?.program))
     const behind = [...new Set(liveVersions)].filter(

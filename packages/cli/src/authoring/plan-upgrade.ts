@@ -18,7 +18,7 @@ import {
   namePeers,
   pastChain,
   placeOf,
-  startOf,
+  sourceVersionOf,
   upgradeAt,
   versionInUse,
   upgradeWords,
@@ -37,7 +37,7 @@ import {
   type InstarUpdate,
   channelOf,
   channelsOf,
-  startsOf,
+  sourceVersionsOf,
   getsVersion,
   upgradePathOf,
   fromOldProblem
@@ -144,12 +144,14 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     classes: descriptor.classes.map(each => ({
       ...defined({ oldClass: each.oldClass }),
       newClass: each.newClass,
-      ...defined({ from: startsOf(descriptor).length === 1 ? undefined : startOf(each, descriptor.version) }),
+      ...defined({
+        from: sourceVersionsOf(descriptor).length === 1 ? undefined : sourceVersionOf(each, descriptor.version)
+      }),
       bundle: each.bundle,
       bundleBytes: sizes.get(each.bundle) ?? 0,
       disk: diskWords(each),
       ...upgradeWords(each, {
-        old: `version ${startOf(each, descriptor.version)}`,
+        old: `version ${sourceVersionOf(each, descriptor.version)}`,
         new: `version ${descriptor.version}`
       })
     })),
@@ -378,12 +380,12 @@ function classLines(each: ClassPlan): readonly string[] {
   const fetched = `bundle ${bundle.slice(0, 16)}, ${sizeWords(bundleBytes)} to fetch`
   if (oldClass === undefined)
     return [
-      `new class ${newClass}${startWords(from)} (${fetched}): it runs only on peers that you start with --class ${newClass}`
+      `new class ${newClass}${sourceVersionWords(from)} (${fetched}): it runs only on peers that you start with --class ${newClass}`
     ]
-  return [`${oldClass} → ${newClass}${startWords(from)} (${fetched})`, `  disk: ${disk}`]
+  return [`${oldClass} → ${newClass}${sourceVersionWords(from)} (${fetched})`, `  disk: ${disk}`]
 }
 
-function startWords(from: number | undefined): string {
+function sourceVersionWords(from: number | undefined): string {
   return from === undefined ? '' : ` from version ${from}`
 }
 

@@ -5,7 +5,7 @@ import {
   platformsOf,
   requiredConfigOf,
   sizeWords,
-  startOf,
+  sourceVersionOf,
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
@@ -14,7 +14,7 @@ import {
 /** Lists what an upgrade requires of each peer, beyond the requirements of the version from which it starts. */
 export function newRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
   const ofClasses = classes.flatMap(upgrade => {
-    const before = classesAt(log, startOf(upgrade, version)).get(upgrade.oldClass ?? '')
+    const before = classesAt(log, sourceVersionOf(upgrade, version)).get(upgrade.oldClass ?? '')
     const known = before === undefined ? [] : requirementsOf(before)
     return requirementsOf(upgrade).filter(each => !known.includes(each))
   })

@@ -11,7 +11,7 @@ import {
   messageOf,
   publishedUpdates,
   replacedBundle,
-  startOf,
+  sourceVersionOf,
   toClause,
   type Descriptor,
   type ManifestFile,
@@ -129,9 +129,9 @@ async function* contentOf(files: readonly ManifestFile[], folder: string): Async
 export function basesOf({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
   // A bundle has one base. The lowest start wins, because peers may have skipped the superseded versions.
   const pairs = classes
-    .toSorted((a, b) => startOf(b, version) - startOf(a, version))
+    .toSorted((a, b) => sourceVersionOf(b, version) - sourceVersionOf(a, version))
     .flatMap(each => {
-      const start = startOf(each, version)
+      const start = sourceVersionOf(each, version)
       const old = start > log.length ? undefined : classesAt(log, start).get(each.oldClass ?? '')
       const files = filesOfProgram(each.program).map(own => ({
         id: own.bundle,

@@ -1,6 +1,6 @@
 import { basename } from 'node:path'
 import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } from '@instar/core'
-import { otherSteps, type NamedStart, type RepairOptions, type UpgradeTerms } from '@instar/planner'
+import { otherSteps, type NamedSourceVersion, type RepairOptions, type UpgradeTerms } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
@@ -131,7 +131,7 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--from <version>[=<module>]',
       'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
-      repeated(parseStart)
+      repeated(parseSourceVersion)
     )
 }
 
@@ -142,7 +142,7 @@ function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOpti
   throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
-function parseStart(text: string): NamedStart {
+function parseSourceVersion(text: string): NamedSourceVersion {
   const at = text.indexOf('=')
   if (/^v?\d+$/.test(text)) return { version: parseVersion(text) }
   if (at < 1 || at === text.length - 1)

@@ -21,7 +21,7 @@ import { needsSchema } from './needs.js'
 import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
-import { flawOfStarts, flawOfChannels } from './starts.js'
+import { flawOfSourceVersions, flawOfChannels } from './source-versions.js'
 import { stepsSchema } from './steps.js'
 
 /** The size limit of a descriptor. */
@@ -298,7 +298,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
         flawOfReplicated(each)
     )
     .find(flaw => flaw !== undefined)
-  return flawOfUpdate(descriptor) ?? flawOfChannels(descriptor) ?? flawOfStarts(descriptor) ?? classFlaw
+  return flawOfUpdate(descriptor) ?? flawOfChannels(descriptor) ?? flawOfSourceVersions(descriptor) ?? classFlaw
 }
 
 function flawOfUpdate({ instar, classes, version, supersedes }: Descriptor): string | undefined {

@@ -1,5 +1,5 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
-import { startOf } from '../descriptor/starts.js'
+import { sourceVersionOf } from '../descriptor/source-versions.js'
 import { contractIdOf } from '../version-log/same-contract.js'
 import { supersederOf, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { canExtendChain } from './can-extend-chain.js'
@@ -93,7 +93,7 @@ export function pastCodeOf(
 /** Returns a text that is equal for two past simulation objects with the same model and the same two contracts. */
 function linkOf(log: VersionLog, version: number, upgrade: ClassUpgrade | undefined): string | undefined {
   if (upgrade?.oldClass === undefined) return undefined
-  const from = contractIdOf(log, { className: upgrade.oldClass, version: startOf(upgrade, version) })
+  const from = contractIdOf(log, { className: upgrade.oldClass, version: sourceVersionOf(upgrade, version) })
   return [upgrade.past, from, contractIdOf(log, { className: upgrade.newClass, version })].join()
 }
 

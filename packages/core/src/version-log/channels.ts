@@ -3,7 +3,7 @@
 import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { stableChannel } from '../descriptor/channel-name.js'
 import { isSameJson } from '../codec/json.js'
-import { channelsOf, parentsOf, startOf } from '../descriptor/starts.js'
+import { channelsOf, parentsOf, sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   classesAt,
   classNameAt,
@@ -94,7 +94,9 @@ export function migrationAt(log: VersionLog, lineage: Lineage, version: number):
     version < lineage.since ? undefined : classNameAt(log, lineage, version),
     parentsOf(descriptor)
   ]
-  const upgrades = descriptor.classes.filter(each => each.newClass === name && parents.includes(startOf(each, version)))
+  const upgrades = descriptor.classes.filter(
+    each => each.newClass === name && parents.includes(sourceVersionOf(each, version))
+  )
   return upgrades.every(each => hasOwnMigration(each, version)) ? upgrades[0] : undefined
 }
 

@@ -1,4 +1,4 @@
-import { startOf, startsOf } from '../descriptor/starts.js'
+import { sourceVersionOf, sourceVersionsOf } from '../descriptor/source-versions.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
 import { entryOf, findLineage, upgradeAt, type VersionLog, hasChannels } from './version-log.js'
 import { includedMigrations } from './channels.js'
@@ -21,14 +21,17 @@ export function flawInHistory(log: VersionLog, descriptor: Descriptor): string |
     if (stepped !== undefined && stepped < lowest)
       return `version ${superseded} supersedes version ${stepped}, so version ${version} has to supersede it too: lower versions have no other path`
   }
-  for (const start of startsOf(descriptor)) {
-    if (withoutUpgradeFrom.includes(start)) continue
-    for (const touched of supersedes.filter(each => each <= start)) {
+  for (const sourceVersion of sourceVersionsOf(descriptor)) {
+    if (withoutUpgradeFrom.includes(sourceVersion)) continue
+    for (const touched of supersedes.filter(each => each <= sourceVersion)) {
       for (const { newClass } of entryOf(log, touched).descriptor.classes) {
-        const now = nameAt(log, newClass, touched, start)
-        if (now === undefined || classes.some(each => each.oldClass === now && startOf(each, version) === start))
+        const now = nameAt(log, newClass, touched, sourceVersion)
+        if (
+          now === undefined ||
+          classes.some(each => each.oldClass === now && sourceVersionOf(each, version) === sourceVersion)
+        )
           continue
-        return `version ${touched}, which it supersedes, introduced ${newClass}, and no class upgrade starts from ${now} at version ${start}: peers that skip it would get another class than those that ran it`
+        return `version ${touched}, which it supersedes, introduced ${newClass}, and no class upgrade starts from ${now} at version ${sourceVersion}: peers that skip it would get another class than those that ran it`
       }
     }
   }

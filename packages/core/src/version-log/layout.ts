@@ -1,6 +1,6 @@
 import { traitsOf } from '../traits.js'
 import { isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
-import { startOf } from '../descriptor/starts.js'
+import { sourceVersionOf } from '../descriptor/source-versions.js'
 import { classAt, classesAt, entryOf, findLineage, upgradeAt, type Lineage, type VersionLog } from './version-log.js'
 
 /**
@@ -11,10 +11,10 @@ export function layoutOf(log: VersionLog, className: string, version: number): n
   const lineage = classesAt(log, version).has(className) ? findLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
   const { codeVersion } = classAt(log, lineage, version)
-  const starts = entryOf(log, codeVersion)
+  const sourceVersions = entryOf(log, codeVersion)
     .descriptor.classes.filter(each => each.newClass === className && each.oldClass === className && keepsLayout(each))
-    .map(each => startOf(each, codeVersion))
-  return starts.length === 0 ? codeVersion : layoutOf(log, className, Math.min(...starts))
+    .map(each => sourceVersionOf(each, codeVersion))
+  return sourceVersions.length === 0 ? codeVersion : layoutOf(log, className, Math.min(...sourceVersions))
 }
 
 /** Many programs convert their files when they start. So a program keeps its layout only if its author has declared `--back exact`. */

@@ -1,4 +1,4 @@
-import { startOf } from '../descriptor/starts.js'
+import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   classAt,
   classNameAt,
@@ -62,7 +62,7 @@ export function contractIdOf(log: VersionLog, called: CalledClass): string | und
   // A repair can keep the contract of a version that it supersedes. The contract has then first appeared in that version.
   const kept = entryOf(log, revision).descriptor.classes.find(each => each.newClass === className && each.compatible)
   if (kept?.oldClass === undefined) return upgrade.bundle.slice(0, 16)
-  return contractIdOf(log, { className: kept.oldClass, version: startOf(kept, revision) })
+  return contractIdOf(log, { className: kept.oldClass, version: sourceVersionOf(kept, revision) })
 }
 
 /** Returns the {@link contractIdOf id} of the contract that a class has at a version. */

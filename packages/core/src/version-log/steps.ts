@@ -4,7 +4,7 @@
 // Instar 0.3.0 had no steps. A command of its `--migrate` counts as a step named after its version, and its releases state nothing.
 
 import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
-import { parentsOf, startOf } from '../descriptor/starts.js'
+import { parentsOf, sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   isStepFile,
   leastRecord,
@@ -136,12 +136,13 @@ function stepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<stri
 function unstatedSteps(log: VersionLog, descriptor: Descriptor, className: string): Steps {
   const { version, classes } = descriptor
   const upgrades = classes.filter(each => each.newClass === className)
-  const ofParents = upgrades.filter(each => parentsOf(descriptor).includes(startOf(each, version)))
+  const ofParents = upgrades.filter(each => parentsOf(descriptor).includes(sourceVersionOf(each, version)))
   const before = (each: ClassUpgrade): Steps =>
-    knownSteps(log, startOf(each, version)).get(each.oldClass ?? '') ?? noSteps
+    knownSteps(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
   // A folder keeps the module of the version before it. With a module of its own, the command is a transform.
   const isMigration = (each: ClassUpgrade): boolean =>
-    each.program?.migrate !== undefined && classesAt(log, startOf(each, version)).get(className)?.bundle === each.bundle
+    each.program?.migrate !== undefined &&
+    classesAt(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
   const gone = sortSteps(ofParents.map(before).flatMap(leastRecord)).filter(each => !isStepFile(each))
   const accepted = sortSteps(upgrades.map(before).flatMap(readableSteps)).filter(
     each => !isStepFile(each) && !gone.includes(each)

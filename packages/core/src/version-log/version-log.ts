@@ -6,7 +6,7 @@ import {
   type Descriptor,
   type InstarUpdate
 } from '../descriptor/descriptor.js'
-import { startOf, baseOf, channelsOf, parentsOf, startsOf } from '../descriptor/starts.js'
+import { sourceVersionOf, baseOf, channelsOf, parentsOf, sourceVersionsOf } from '../descriptor/source-versions.js'
 import { invariant } from '../errors.js'
 import { stableChannel } from '../descriptor/channel-name.js'
 
@@ -108,7 +108,7 @@ export function versionBefore(
     const { descriptor } = entryOf(log, version)
     if (descriptor.channels === undefined) return newestOf(log.slice(0, version), stableChannel) ?? 0
     const last = ran?.findLast(each => each < version)
-    return last !== undefined && startsOf(descriptor).includes(last) ? last : baseOf(descriptor, channel)
+    return last !== undefined && sourceVersionsOf(descriptor).includes(last) ? last : baseOf(descriptor, channel)
   }
 
   let lowest = version
@@ -144,7 +144,7 @@ interface Channels {
   /** The first version that names channels, or Infinity. */
   readonly since: number
   readonly newest: ReadonlyMap<string, number>
-  /** The results of `upgradePathOf`, by channel and start. */
+  /** The results of `upgradePathOf`, by channel and source version. */
   readonly paths: Map<string, readonly number[]>
 }
 
@@ -259,7 +259,7 @@ function searchLineage(log: VersionLog, className: string, version: number): Lin
 /** Returns the first version and the first name of a class. Undefined if the upgrade changes a class that has never existed. */
 function originOf(log: VersionLog, version: number, upgrade: ClassUpgrade): Lineage | undefined {
   if (upgrade.oldClass === undefined) return { since: version, className: upgrade.newClass }
-  return findLineage(log, upgrade.oldClass, startOf(upgrade, version))
+  return findLineage(log, upgrade.oldClass, sourceVersionOf(upgrade, version))
 }
 
 /** Returns the class upgrade at exactly this version, or undefined if the version does not change the class. */
@@ -301,7 +301,7 @@ function classAlong(log: VersionLog, lineage: Lineage, path: readonly number[]):
     const upgrade: ClassUpgrade | undefined =
       at === undefined
         ? broughtBy(descriptor, lineage)
-        : descriptor.classes.find(each => each.oldClass === at?.className && startOf(each, v) === before)
+        : descriptor.classes.find(each => each.oldClass === at?.className && sourceVersionOf(each, v) === before)
     before = v
     if (upgrade === undefined) continue
     at = {
@@ -329,7 +329,7 @@ export function classesAt(log: VersionLog, version: number): ReadonlyMap<string,
   const classes = new Map<string, ClassUpgrade>()
   let before = 0
   for (const v of upgradePathTo(log, { since: 1, className: '' }, version)) {
-    const upgrades = entryOf(log, v).descriptor.classes.filter(each => startOf(each, v) === before)
+    const upgrades = entryOf(log, v).descriptor.classes.filter(each => sourceVersionOf(each, v) === before)
     for (const { oldClass } of upgrades) if (oldClass !== undefined) classes.delete(oldClass)
     for (const each of upgrades) classes.set(each.newClass, each)
     before = v

@@ -15,7 +15,7 @@ import {
   pastChain,
   pastCodeOf,
   programsCalledBy,
-  startOf,
+  sourceVersionOf,
   upgradeAt,
   versionBefore,
   versionsWithContract,
@@ -110,7 +110,7 @@ function partlyRetired(
 /** A class that extends the old class inherits its code, but not its `calls`. An idle peer would not notice that during the trial. */
 function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
-  const before = classesAt(log, startOf(upgrade, log.length)).get(oldClass)?.calls ?? []
+  const before = classesAt(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
   return before.flatMap(called => {
     const old = `The old ${oldClass} calls ${contractWords(called)}`
     if (
@@ -128,7 +128,7 @@ function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
 /** The members of a program call each other in two versions during the roll-out. A trial counts no call that waits or is refused. */
 function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
-  const start = startOf(upgrade, log.length)
+  const start = sourceVersionOf(upgrade, log.length)
   const old = classesAt(log, start).get(oldClass)
   if (old === undefined || compatible) return []
   const callsItself = (release: ClassUpgrade, version: number): boolean =>
@@ -149,7 +149,7 @@ function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
 function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
   const found = findLineage(log, upgrade.newClass)
   if (found === undefined || !upgrade.compatible) return []
-  const lineage: Lineage = { ...found, ran: [startOf(upgrade, log.length)] }
+  const lineage: Lineage = { ...found, ran: [sourceVersionOf(upgrade, log.length)] }
   const lowest = lowestServedOf(log, upgrade.newClass, peers)
   const chain = pastChain(log, lineage, log.length, lowest).found
   return chain.flatMap((simulated, i) => {

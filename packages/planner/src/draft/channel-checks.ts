@@ -47,15 +47,17 @@ export function hasSameContracts(log: VersionLog, a: number, b: number): boolean
   return isSameJson(contractsAt(a), contractsAt(b))
 }
 
-/** Whether code that contains the changes of `parents` can take over the state of `start` without a transform. */
-export function canTakeOver(log: VersionLog, parents: readonly number[], start: number): boolean {
+/** Whether code that contains the changes of `parents` can take over the state of `sourceVersion` without a transform. */
+export function canTakeOver(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
   const ancestry = ancestryOf(log, parents)
-  const unknown = parents.flatMap(each => transformsAfter(log, each, [start])).filter(each => !ancestry.includes(each))
-  if (unknown.length + transformsAfter(log, start, parents).length > 0) return false
-  return [...classesAt(log, start)].every(([name, upgrade]) =>
+  const unknown = parents
+    .flatMap(each => transformsAfter(log, each, [sourceVersion]))
+    .filter(each => !ancestry.includes(each))
+  if (unknown.length + transformsAfter(log, sourceVersion, parents).length > 0) return false
+  return [...classesAt(log, sourceVersion)].every(([name, upgrade]) =>
     ancestry.some(
       each =>
-        layoutOf(log, name, each) === layoutOf(log, name, start) ||
+        layoutOf(log, name, each) === layoutOf(log, name, sourceVersion) ||
         isSameJson(codeOf(classesAt(log, each).get(name)), codeOf(upgrade))
     )
   )
@@ -65,11 +67,11 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], start: 
  * Returns further versions from which the next version upgrades without a word of the author, so that their peers can change to its channels.
  * A version that has an upgrade path already keeps it.
  */
-export function furtherStartsOf(log: VersionLog, place: PlaceOnPath, status: PeerStatus): readonly number[] {
+export function furtherSourceVersionsOf(log: VersionLog, place: PlaceOnPath, status: PeerStatus): readonly number[] {
   const parents = parentsOfPlace(place)
   const channels = Object.keys(place.channels ?? {})
-  const hasPath = (channel: string, start: number): boolean =>
-    leadsTo(log, channel, start, place.channels?.[channel] ?? 1)
+  const hasPath = (channel: string, sourceVersion: number): boolean =>
+    leadsTo(log, channel, sourceVersion, place.channels?.[channel] ?? 1)
   const places = admittedPeersOf(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
@@ -83,20 +85,20 @@ export function furtherStartsOf(log: VersionLog, place: PlaceOnPath, status: Pee
         parents.includes(serviceVersionAt(log, each))
     )
   const others = [...passed, ...channelsOfLog(log).flatMap(each => newestOf(log, each) ?? [])].filter(
-    start => !channels.some(each => hasPath(each, start))
+    sourceVersion => !channels.some(each => hasPath(each, sourceVersion))
   )
   return [...new Set([...places, ...others])].filter(
-    start =>
+    sourceVersion =>
       channels.length > 0 &&
-      start <= log.length &&
-      ![...parents, ...place.supersedes].includes(start) &&
-      hasSameContracts(log, start, place.mainBase) &&
-      canTakeOver(log, parents, start)
+      sourceVersion <= log.length &&
+      ![...parents, ...place.supersedes].includes(sourceVersion) &&
+      hasSameContracts(log, sourceVersion, place.mainBase) &&
+      canTakeOver(log, parents, sourceVersion)
   )
 }
 
-/** Whether a peer of a channel gets from `start` to `base`. A new channel has the upgrade path of the version from which it starts. */
-function leadsTo(log: VersionLog, channel: string, start: number, base: number): boolean {
+/** Whether a peer of a channel gets from `sourceVersion` to `base`. A new channel has the upgrade path of the version from which it starts. */
+function leadsTo(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
   const before = log.slice(0, base)
   const { descriptor } = entryOf(log, base)
   const names = channelsOf(descriptor)
@@ -104,7 +106,7 @@ function leadsTo(log: VersionLog, channel: string, start: number, base: number):
     upgradePathOf(
       before,
       names.includes(channel) ? channel : (names.find(each => each === stableChannel) ?? names[0] ?? channel),
-      start
+      sourceVersion
     ).length > 0
   )
 }

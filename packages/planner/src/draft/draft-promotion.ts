@@ -13,16 +13,16 @@ import {
   updateAt,
   type VersionLog
 } from '@instar/core'
-import { canTakeOver, furtherStartsOf, hasSameContracts } from './channel-checks.js'
+import { canTakeOver, furtherSourceVersionsOf, hasSameContracts } from './channel-checks.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import type { StartModule } from './superseding.js'
+import type { ModuleFrom } from './superseding.js'
 import { admittedPeersOf, badVersionsOf, haltOf, serviceVersionAt, troubleAt } from '../roll-out/roll-out.js'
 import type { Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
 import { checkDraft } from './draft-release.js'
 import { askAtOnce, type Question } from './questions.js'
 import { publishedCodeAt } from './steps.js'
-import { undecidedStarts } from './transforms.js'
+import { undecidedSourceVersions } from './transforms.js'
 import { stepQuestions } from './step-questions.js'
 
 /** The author's choices for a promotion. */
@@ -43,9 +43,9 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
     const bases = [promoted, ...builtOn(choices)]
     const ofFixes = fixQuestions(promoted, place, [...builtOn(choices), ...reads], log)
     const draft = await draftWithCode(promoted, bases, place, choices, knowledge)
-    const ofTransforms = undecidedStarts(draft.log, bases, reads).map(({ start, cause }) => ({
-      text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${start}=<module>.`,
-      answer: { reads: [start] }
+    const ofTransforms = undecidedSourceVersions(draft.log, bases, reads).map(({ sourceVersion, cause }) => ({
+      text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${sourceVersion}=<module>.`,
+      answer: { reads: [sourceVersion] }
     }))
     const notes = [...hints, ...untriedHints(promoted, knowledge), ...draft.hints]
     return checkDraft(
@@ -66,18 +66,18 @@ async function draftWithCode(
 ): Promise<Draft> {
   const { log, status } = knowledge
   const parents = parentsOfPlace(place)
-  const further = [...furtherStartsOf(log, place, status), ...place.supersedes].filter(each =>
+  const further = [...furtherSourceVersionsOf(log, place, status), ...place.supersedes].filter(each =>
     canTakeOver(log, bases, each)
   )
-  const starts = [...parents, ...further, ...(choices.reads ?? [])]
+  const sourceVersions = [...parents, ...further, ...(choices.reads ?? [])]
   const code = [...classesAt(log, promoted)]
   const changed = code.filter(([name, upgrade]) =>
     [...parents, ...place.supersedes].some(each => classesAt(log, each).get(name) !== upgrade)
   )
-  const modules: StartModule[] = []
+  const modules: ModuleFrom[] = []
   for (const [name] of changed.length === 0 ? code : changed) {
     const module = await publishedCodeAt(knowledge, name, promoted)
-    modules.push(...[...new Set(starts)].map(from => ({ ...module, from })))
+    modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = entryOf(log, promoted).descriptor
   const terms = {

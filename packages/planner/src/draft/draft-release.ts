@@ -18,13 +18,13 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import { type StartModule } from './superseding.js'
+import { type ModuleFrom } from './superseding.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
-import { baseQuestions, checkPaths, furtherStartsOf, repairQuestions } from './channel-checks.js'
+import { baseQuestions, checkPaths, furtherSourceVersionsOf, repairQuestions } from './channel-checks.js'
 import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
 import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
 import { askAtOnce, assertAnswered, type Question } from './questions.js'
-import { assertTransformIsForStable, undecidedStarts } from './transforms.js'
+import { assertTransformIsForStable, undecidedSourceVersions } from './transforms.js'
 import { canSkip } from '../roll-out/predictions.js'
 import { stepQuestions } from './step-questions.js'
 
@@ -49,7 +49,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
   const { log, status } = knowledge
   const named = sources.flatMap(each => each.from ?? [])
   // Reading an image takes long, and an answer rarely changes what it inherits.
-  const codeByBase = new Map<number, readonly StartModule[]>()
+  const codeByBase = new Map<number, readonly ModuleFrom[]>()
   return askAtOnce(given, async choices => {
     const { hints, ...place } = choosePlace(log, status, choices)
     if (builtOn(choices).length === 0) assertAnswered(baseQuestions(log, place, status).slice(0, 1))
@@ -57,16 +57,16 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
     const base = baseOfSettings(log, lines)
     const code = codeByBase.get(base) ?? (await readSources(sources, base, place, knowledge))
     codeByBase.set(base, code)
-    const modules = withFurtherStarts(code, place, choices, knowledge)
+    const modules = withFurtherSourceVersions(code, place, choices, knowledge)
     const bases = [...parentsOfPlace(place), ...lines]
     const decided = [...(choices.reads ?? []), ...named]
     // With `--from`, the author says that the code does not continue a superseded release.
     const basis = { reads: decided, ...(builtOn(choices).length === 0 && { builtOn: bases }) }
     const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, modules, place, base })
     assertTransformIsForStable(draft.log)
-    const ofTransforms = undecidedStarts(draft.log, bases, decided).map(({ start, cause }) => ({
-      text: `${cause} Which module upgrades from version ${start}? If your code takes that data as it is, write --reads ${start} instead.`,
-      answer: { from: [{ version: start, entry: '<module>' }] }
+    const ofTransforms = undecidedSourceVersions(draft.log, bases, decided).map(({ sourceVersion, cause }) => ({
+      text: `${cause} Which module upgrades from version ${sourceVersion}? If your code takes that data as it is, write --reads ${sourceVersion} instead.`,
+      answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
     }))
     const questions = [...ofTransforms, ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)]
     return checkDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
@@ -88,15 +88,15 @@ async function readSources(
   base: number,
   { mainBase }: PlaceOnPath,
   knowledge: Knowledge
-): Promise<StartModule[]> {
-  const modules: StartModule[] = []
+): Promise<ModuleFrom[]> {
+  const modules: ModuleFrom[] = []
   for (const { entry, from, ...source } of sources) {
     if ('readModule' in source) {
       modules.push({ ...(await source.readModule()), from })
       continue
     }
-    const start = from ?? (sources.some(each => each.from === mainBase) ? base : mainBase)
-    const inherited = await inheritedProgram(knowledge, base, start, entry)
+    const sourceVersion = from ?? (sources.some(each => each.from === mainBase) ? base : mainBase)
+    const inherited = await inheritedProgram(knowledge, base, sourceVersion, entry)
     const builtProgram = await source.readProgram(inherited.builtProgram?.program)
     modules.push({ ...inherited, builtProgram, source: entry, hints: builtProgram.hints, from })
   }
@@ -104,12 +104,12 @@ async function readSources(
 }
 
 /** Gives the code without `--from` also to the versions of `--reads`, and to those of other channels that it can take over. */
-function withFurtherStarts(
-  code: readonly StartModule[],
+function withFurtherSourceVersions(
+  code: readonly ModuleFrom[],
   place: PlaceOnPath,
   { from = [], reads = [] }: RepairOptions,
   { log, status }: Knowledge
-): StartModule[] {
+): ModuleFrom[] {
   const parents = parentsOfPlace(place)
   const main = code.filter(each => each.from === undefined)
   const converting = main.find(({ facts }) => facts.compatible && facts.transform !== 'none')
@@ -119,10 +119,15 @@ function withFurtherStarts(
       'BadInput',
       `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
     )
-  const starts = [...new Set([...parents.slice(1), ...furtherStartsOf(log, place, status), ...reads])].filter(
-    start => !from.some(each => each.version === start && each.entry === 'none')
-  )
-  return [...code, ...main.flatMap(module => starts.map(start => ({ ...module, from: start, isImplied: true })))]
+  const sourceVersions = [
+    ...new Set([...parents.slice(1), ...furtherSourceVersionsOf(log, place, status), ...reads])
+  ].filter(sourceVersion => !from.some(each => each.version === sourceVersion && each.entry === 'none'))
+  return [
+    ...code,
+    ...main.flatMap(module =>
+      sourceVersions.map(sourceVersion => ({ ...module, from: sourceVersion, isImplied: true }))
+    )
+  ]
 }
 
 /** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
@@ -152,7 +157,7 @@ function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
 async function inheritedProgram(
   { log, published }: Knowledge,
   base: number,
-  start: number,
+  sourceVersion: number,
   folder: string
 ): Promise<BuiltClass> {
   const [first, ...others] = [...classesAt(log, base).values()].filter(each => each.program !== undefined)
@@ -161,10 +166,10 @@ async function inheritedProgram(
       'BadInput',
       `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
     )
-  if (classesAt(log, start).get(first.newClass)?.contract !== first.contract)
+  if (classesAt(log, sourceVersion).get(first.newClass)?.contract !== first.contract)
     throw new InstarError(
       'BadInput',
-      `${folder} would get the contract of version ${base}, but version ${start} has another one. Release the module with the upgrade again, or first take version ${base} back with instar revert.`
+      `${folder} would get the contract of version ${base}, but version ${sourceVersion} has another one. Release the module with the upgrade again, or first take version ${base} back with instar revert.`
     )
   return published.at(first.newClass, base)
 }
@@ -221,7 +226,7 @@ function fieldsOf(
   { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
   prefix: string
 ): Array<[string, unknown]> {
-  const named = (fields: object, start: string) =>
-    Object.entries(fields).map(([key, value]): [string, unknown] => [start + key, value])
+  const named = (fields: object, prefix: string) =>
+    Object.entries(fields).map(([key, value]): [string, unknown] => [prefix + key, value])
   return [...named(others, prefix), ...named(env, `${prefix}env.`), ...named(image ?? {}, `${prefix}image.`)]
 }

@@ -17,7 +17,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import { codeOf, type StartModule } from './superseding.js'
+import { codeOf, type ModuleFrom } from './superseding.js'
 import { placeAfter, type PlaceOnPath } from './place-on-path.js'
 import {
   admittedPeersOf,
@@ -167,22 +167,22 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
   return upgrade !== undefined && isRevertible(upgrade) && (upgrade.past !== 'twin' || served?.[0] !== running)
 }
 
-/** Returns the code of version `mainBase` for each class that has changed since, with the starts that `--on` adds or removes. */
+/** Returns the code of version `mainBase` for each class that has changed since, with the source versions that `--on` adds or removes. */
 async function previousModules(
   knowledge: Knowledge,
   place: PlaceOnPath,
   on: RevertData | undefined
-): Promise<StartModule[]> {
+): Promise<ModuleFrom[]> {
   const [{ log }, { mainBase }] = [knowledge, place]
-  const modules: StartModule[] = []
+  const modules: ModuleFrom[] = []
   for (const [name, good] of classesAt(log, mainBase)) {
     const changed = place.supersedes.filter(version => classesAt(log, version).get(name) !== good)
     if (changed.length === 0) continue
     const chosen = changed.filter(version => on !== undefined && revertDataAt(log, name, version, place).includes(on))
     const module = { ...(await publishedCodeAt(knowledge, name, mainBase)), notFrom: on === 'snapshot' ? chosen : [] }
     const reverted = changed.filter(version => !isBadCode(log, name, version, place))
-    const starts = [mainBase, ...reverted, ...(on === 'current' ? chosen : [])]
-    modules.push(...starts.map(from => ({ ...module, from })))
+    const sourceVersions = [mainBase, ...reverted, ...(on === 'current' ? chosen : [])]
+    modules.push(...sourceVersions.map(from => ({ ...module, from })))
   }
   return modules
 }

@@ -35,10 +35,10 @@ import { assertStillSupported, changeOf, healthOf, patchOf, type ClassChange } f
 import { assertNotRepeated, contractHash, linkContracts } from './link-contracts.js'
 import {
   assertNotOlderCode,
-  assignStarts,
-  startsWithoutUpgrade,
-  type BuiltStart,
-  type StartModule,
+  assignSourceVersions,
+  versionsWithoutUpgrade,
+  type BuiltUpgrade,
+  type ModuleFrom,
   isChosen
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
@@ -55,8 +55,8 @@ import { stepHints } from '../roll-out/predictions.js'
 export interface UpgradeInit extends ReleaseTerms, Knowledge, StepSources {
   /** Whether the new version only brings back earlier code. */
   readonly reverts?: Descriptor['reverts']
-  readonly modules: readonly StartModule[]
-  /** The version from which a class inherits its durability. Default: each start. */
+  readonly modules: readonly ModuleFrom[]
+  /** The version from which a class inherits its durability. Default: each source version. */
   readonly base?: number
 }
 
@@ -75,15 +75,15 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   const { log, place, status } = init
   const { mainBase, supersedes, channels, includes } = place
   const newest = entryOf(log, log.length)
-  const assigned = await assignStarts(init.modules, log, place, async (module, start) => {
-    const change = await changeAt(module, start, init)
+  const assigned = await assignSourceVersions(init.modules, log, place, async (module, sourceVersion) => {
+    const change = await changeAt(module, sourceVersion, init)
     const health = healthOf(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
   assertOneContract(init.modules)
-  const built = withWholeStarts(assigned, init)
+  const built = withWholeUpgrades(assigned, init)
   const steps = stepsOfRelease(built, init)
-  const missing = startsWithoutUpgrade(built, log, mainBase, supersedes)
+  const missing = versionsWithoutUpgrade(built, log, mainBase, supersedes)
   const draft: Descriptor = {
     format: 1,
     network: newest.descriptor.network,
@@ -101,7 +101,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
       steps: steps.length === 0 ? undefined : steps
     }),
     classes: built.map(each => ({
-      ...defined({ from: each.start === log.length ? undefined : each.start }),
+      ...defined({ from: each.sourceVersion === log.length ? undefined : each.sourceVersion }),
       ...classUpgradeOf(each, steps, init)
     }))
   }
@@ -121,7 +121,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   return { descriptor, log: extended, bundles, programFiles, hints: hintsOf(extended, built, init) }
 }
 
-function hintsOf(log: VersionLog, built: readonly BuiltStart[], { status, place, schedule }: UpgradeInit): string[] {
+function hintsOf(log: VersionLog, built: readonly BuiltUpgrade[], { status, place, schedule }: UpgradeInit): string[] {
   const { descriptor } = entryOf(log, log.length)
   const { channels, withoutUpgradeFrom = [] } = descriptor
   const lowestServed = livePeersOf(status)
@@ -150,23 +150,25 @@ function hintsOf(log: VersionLog, built: readonly BuiltStart[], { status, place,
 }
 
 /**
- * A version has the same code at all peers. So a start in another channel needs an upgrade of each class that differs there. Drops the
- * starts that lack one, unless the release needs them.
+ * A version has the same code at all peers. So a source version in another channel needs an upgrade of each class that differs there. Drops the
+ * source versions that lack one, unless the release needs them.
  *
  * @throws InstarError BadInput
  */
-function withWholeStarts(built: readonly BuiltStart[], { log, place }: UpgradeInit): readonly BuiltStart[] {
+function withWholeUpgrades(built: readonly BuiltUpgrade[], { log, place }: UpgradeInit): readonly BuiltUpgrade[] {
   const { mainBase, supersedes } = place
-  const others = [...parentsOfPlace(place), ...built.map(each => each.start)].filter(
+  const others = [...parentsOfPlace(place), ...built.map(each => each.sourceVersion)].filter(
     each => each !== mainBase && !supersedes.includes(each)
   )
-  const partial = startsWithoutUpgrade(built, log, mainBase, others)
+  const partial = versionsWithoutUpgrade(built, log, mainBase, others)
   const needed = partial.find(
-    start =>
-      parentsOfPlace(place).includes(start) ||
-      built.some(each => each.start === start && each.module.from === start && isChosen(each.module))
+    sourceVersion =>
+      parentsOfPlace(place).includes(sourceVersion) ||
+      built.some(
+        each => each.sourceVersion === sourceVersion && each.module.from === sourceVersion && isChosen(each.module)
+      )
   )
-  if (needed === undefined) return built.filter(each => !partial.includes(each.start))
+  if (needed === undefined) return built.filter(each => !partial.includes(each.sourceVersion))
   throw new InstarError(
     'BadInput',
     `The versions ${mainBase} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
@@ -176,42 +178,44 @@ function withWholeStarts(built: readonly BuiltStart[], { log, place }: UpgradeIn
 type StatedSteps = NonNullable<Descriptor['steps']>
 
 /** Returns the steps of each program. It leaves out those that ask nothing of a peer, so that Instar 0.3.0 can still run such a release. */
-function stepsOfRelease(built: readonly BuiltStart[], init: UpgradeInit): StatedSteps {
-  return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, starts]) => {
-    const [files = {}, ...others] = starts.map(each => each.module.builtProgram?.steps ?? {})
+function stepsOfRelease(built: readonly BuiltUpgrade[], init: UpgradeInit): StatedSteps {
+  return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, upgrades]) => {
+    const [files = {}, ...others] = upgrades.map(each => each.module.builtProgram?.steps ?? {})
     if (others.some(each => !isSameJson(each, files)))
       throw new InstarError(
         'BadInput',
         `The folders of ${className} in this release have different steps: give all of them the same files.`
       )
-    const steps = draftSteps(files, starts.map(each => lineageOf(each, init.log)).find(Boolean), init)
+    const steps = draftSteps(files, upgrades.map(each => lineageOf(each, init.log)).find(Boolean), init)
     const hasFiles = [...neededSteps(steps), ...steps.accepted].some(isStepFile)
-    return hasFiles || starts.some(each => stepsToRun(each, steps, init.log).length > 0) ? { className, ...steps } : []
+    return hasFiles || upgrades.some(each => stepsToRun(each, steps, init.log).length > 0)
+      ? { className, ...steps }
+      : []
   })
 }
 
-function lineageOf({ start, change }: BuiltStart, log: VersionLog): Lineage | undefined {
-  return findLineage(log, change.fields.oldClass ?? '', start)
+function lineageOf({ sourceVersion, change }: BuiltUpgrade, log: VersionLog): Lineage | undefined {
+  return findLineage(log, change.fields.oldClass ?? '', sourceVersion)
 }
 
-/** Returns the steps that the data at a start can lack. */
-function stepsToRun(built: BuiltStart, steps: Steps | undefined, log: VersionLog): string[] {
+/** Returns the steps that the data at a source version can lack. */
+function stepsToRun(built: BuiltUpgrade, steps: Steps | undefined, log: VersionLog): string[] {
   const lineage = lineageOf(built, log)
-  return steps && lineage ? missingSteps(steps, leastRecord(stepsAt(log, lineage, built.start))) : []
+  return steps && lineage ? missingSteps(steps, leastRecord(stepsAt(log, lineage, built.sourceVersion))) : []
 }
 
 /** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
-function withContracts(draft: Descriptor, built: readonly BuiltStart[], { log, status }: Knowledge): Descriptor {
+function withContracts(draft: Descriptor, built: readonly BuiltUpgrade[], { log, status }: Knowledge): Descriptor {
   const drafted = appendVersion(log, draft)
   const classes = draft.classes.map((upgrade, i) => {
     const lowest = lowestServedOf(drafted, upgrade.newClass, admittedPeersOf(status))
-    return linkContracts(drafted, upgrade, (built[i] as BuiltStart).module, lowest)
+    return linkContracts(drafted, upgrade, (built[i] as BuiltUpgrade).module, lowest)
   })
   return { ...draft, classes }
 }
 
 /** All peers must serve the same contract at the new version, whichever version they come from. */
-function assertOneContract(modules: readonly StartModule[]): void {
+function assertOneContract(modules: readonly ModuleFrom[]): void {
   for (const module of modules) {
     const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
     const { difference } = compareContracts(first.facts.contract, module.facts.contract)
@@ -223,17 +227,17 @@ function assertOneContract(modules: readonly StartModule[]): void {
   }
 }
 
-/** Determines what a module changes for the peers that run version `start`. */
-async function changeAt(module: StartModule, start: number, init: UpgradeInit): Promise<ClassChange> {
+/** Determines what a module changes for the peers that run version `sourceVersion`. */
+async function changeAt(module: ModuleFrom, sourceVersion: number, init: UpgradeInit): Promise<ClassChange> {
   const { log, published } = init
   const { facts } = module
-  const known = classesAt(log, start)
-  const isNamed = isChosen(module) || init.reads?.includes(start) === true
-  const patch = async (code: StartModule): Promise<ClassChange> => {
-    const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
-    const hasOtherStarts = init.place.supersedes.length + parentsOfPlace(init.place).length > 1
-    const change = patchOf(code, before, hasOtherStarts && !isNamed)
-    if (!isNamed) assertNotOlderCode(code, log, start)
+  const known = classesAt(log, sourceVersion)
+  const isNamed = isChosen(module) || init.reads?.includes(sourceVersion) === true
+  const patch = async (code: ModuleFrom): Promise<ClassChange> => {
+    const before = { ...(await published.at(facts.newClass, sourceVersion)).facts, version: sourceVersion }
+    const hasOtherSourceVersions = init.place.supersedes.length + parentsOfPlace(init.place).length > 1
+    const change = patchOf(code, before, hasOtherSourceVersions && !isNamed)
+    if (!isNamed) assertNotOlderCode(code, log, sourceVersion)
     return change
   }
   const isFirstContract =
@@ -246,27 +250,31 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
     return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known)
   }
   if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
-  if (await isInstalled(module, start, init)) {
+  if (await isInstalled(module, sourceVersion, init)) {
     const change = await patch(withoutUpgrade(module))
-    const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
+    const hint = `Version ${sourceVersion} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
     return { ...change, hints: [hint, ...change.hints] }
   }
-  if (!isNamed) assertNotRepeated(log, module, start)
-  return changeOf(module, known, start === log.length ? undefined : start)
+  if (!isNamed) assertNotRepeated(log, module, sourceVersion)
+  return changeOf(module, known, sourceVersion === log.length ? undefined : sourceVersion)
 }
 
 /**
- * Whether version `start` already has the contract to which an upgrade leads, instead of the one from which it starts. False if the local
+ * Whether version `sourceVersion` already has the contract to which an upgrade leads, instead of the one from which it starts. False if the local
  * peer lacks the code for the comparison.
  *
  * @throws InstarError BadInput if the version has neither contract
  */
-async function isInstalled(module: StartModule, start: number, { log, published }: UpgradeInit): Promise<boolean> {
+async function isInstalled(
+  module: ModuleFrom,
+  sourceVersion: number,
+  { log, published }: UpgradeInit
+): Promise<boolean> {
   const { facts, source } = module
   const { oldContract, contract } = facts
-  const name = [oldContract?.name, contract.name].find(each => classesAt(log, start).has(each ?? ''))
+  const name = [oldContract?.name, contract.name].find(each => classesAt(log, sourceVersion).has(each ?? ''))
   if (oldContract === undefined || name === undefined) return false
-  const running = await published.at(name, start).catch((thrown: unknown) => {
+  const running = await published.at(name, sourceVersion).catch((thrown: unknown) => {
     if (thrown instanceof InstarError && thrown.code === 'BundleUnavailable') return undefined
     throw thrown
   })
@@ -277,15 +285,15 @@ async function isInstalled(module: StartModule, start: number, { log, published 
   if (isChosen(module)) return false
   throw new InstarError(
     'BadInput',
-    `${source} does not start from the contract of version ${start}: ${difference}. Correct its \`from\`, or add --from ${start}=<module> with an upgrade from version ${start}.`
+    `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
   )
 }
 
-function classUpgradeOf(built: BuiltStart, stated: StatedSteps, init: UpgradeInit): ClassUpgrade {
-  const { start, module, change } = built
+function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeInit): ClassUpgrade {
+  const { sourceVersion, module, change } = built
   const [{ bundle, entry }, { config, contract }] = [module.built, module.facts]
   const { oldClass, newClass, program } = change.fields
-  const before = classesAt(init.log, start).get(oldClass ?? newClass)
+  const before = classesAt(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
   // Without the flag, a rollback would give a member of the cluster an old copy of its files.
   if (traitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)

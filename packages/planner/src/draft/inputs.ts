@@ -62,7 +62,7 @@ export interface UpgradeTerms {
 }
 
 /** One value of `--from`, as in `--from 1=./from-one.ts`. */
-export interface NamedStart {
+export interface NamedSourceVersion {
   readonly version: number
   /** Absent if the release is built on that version. `none` leaves its peers without an upgrade. */
   readonly entry?: string
@@ -71,7 +71,7 @@ export interface NamedStart {
 /** The options that say on which versions and data a release builds (§4). */
 export interface RepairOptions {
   readonly supersedes?: number | 'none' | undefined
-  readonly from?: readonly NamedStart[]
+  readonly from?: readonly NamedSourceVersion[]
   readonly channel?: readonly string[]
   /** The versions whose data the code reads. */
   readonly reads?: readonly number[]

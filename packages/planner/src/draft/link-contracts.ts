@@ -8,7 +8,7 @@ import {
   InstarError,
   pastChain,
   sha256Hex,
-  startOf,
+  sourceVersionOf,
   supersederOf,
   toCanonicalJson,
   versionsWithContract,
@@ -42,7 +42,7 @@ export function linkContracts(
 ): ClassUpgrade {
   const { facts, source } = module
   const find = (calls: readonly CallFacts[] | undefined) => calls?.map(each => findCalled(log, each, source))
-  const start = startOf(upgrade, log.length)
+  const start = sourceVersionOf(upgrade, log.length)
   const replaced = (mended: ModuleFacts): number[] => upgradesLike(log, upgrade.oldClass, start, mended)
   const listed = (facts.simulations ?? []).map((mended, index) => {
     const [version, ...others] = replaced(mended)
@@ -129,7 +129,7 @@ function upgradesLike(log: VersionLog, className: string | undefined, start: num
     .found.filter(
       ({ version, upgrade }) =>
         upgrade.past === mended.past &&
-        from.includes(contractIdAt(log, lineage, startOf(upgrade, version))) &&
+        from.includes(contractIdAt(log, lineage, sourceVersionOf(upgrade, version))) &&
         to.includes(contractIdAt(log, lineage, version))
     )
     .map(each => each.version)

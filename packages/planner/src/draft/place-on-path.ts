@@ -82,10 +82,10 @@ export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnPat
 }
 
 /**
- * Returns the starts for which code without `--from` can be written, the most likely first. All parents come before a superseded version,
+ * Returns the source versions for which code without `--from` can be written, the most likely first. All parents come before a superseded version,
  * because code for a parent may repeat that version's migration.
  */
-export function defaultStartsOf(place: PlaceOnPath): readonly number[] {
+export function defaultSourceVersionsOf(place: PlaceOnPath): readonly number[] {
   return [...parentsOfPlace(place), ...place.supersedes]
 }
 
@@ -161,9 +161,9 @@ function assertVersionsExist(
   for (const version of reads)
     if (version > log.length) refuse(`The service has no version ${version}: correct --reads.`)
   for (const { version, entry } of from) {
-    const isStart =
+    const isSourceVersion =
       version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
-    if (!isStart) refuse(`The service has no version ${version}: correct --from.`)
+    if (!isSourceVersion) refuse(`The service has no version ${version}: correct --from.`)
     if (entry === undefined && !channelsOfLog(log).some(each => upgradePathOf(log, each).includes(version)))
       refuse(
         `Version ${version} is superseded, so no release can be built on it: if your code reads its data, write --reads ${version} instead.`

@@ -9,55 +9,58 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { defaultStartsOf, type PlaceOnPath } from './place-on-path.js'
+import { defaultSourceVersionsOf, type PlaceOnPath } from './place-on-path.js'
 import type { BuiltClass } from './inputs.js'
 
-// Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
-// for starts with the same layout, because the same contract says nothing about the stored data.
+// Peers can upgrade to a repair from several versions, its source versions (§4). A module is written for the state of one source version. It is reused only
+// for source versions with the same layout, because the same contract says nothing about the stored data.
 
 /** A built module. `from` is the version that the author has named for it with `--from`. */
-export interface StartModule extends BuiltClass {
+export interface ModuleFrom extends BuiltClass {
   readonly from?: number | undefined
-  /** Set if `from` is a further start of the main module: one of `--reads`, or one in another channel. */
+  /** Set if `from` is a further source version of the main module: one of `--reads`, or one in another channel. */
   readonly isImplied?: boolean
-  /** The starts that get no upgrade from this module, even if it fits their layout. */
+  /** The source versions that get no upgrade from this module, even if it fits their layout. */
   readonly notFrom?: readonly number[]
 }
 
-/** The upgrade of one class from one start. */
-export interface BuiltStart {
-  readonly start: number
-  readonly module: StartModule
+/** The upgrade of one class from one source version. */
+export interface BuiltUpgrade {
+  readonly sourceVersion: number
+  readonly module: ModuleFrom
   readonly change: ClassChange
 }
 
 /**
- * Gives each module its starts. A module without `--from` is for the first of the default starts that no other module covers.
+ * Gives each module its source versions. A module without `--from` is for the first of the default source versions that no other module covers.
  *
- * @returns the upgrades, the newest start first
- * @throws InstarError BadInput if a module has no start
+ * @returns the upgrades, the newest source version first
+ * @throws InstarError BadInput if a module has no source version
  */
-export async function assignStarts(
-  modules: readonly StartModule[],
+export async function assignSourceVersions(
+  modules: readonly ModuleFrom[],
   log: VersionLog,
   place: PlaceOnPath,
-  changeAt: (module: StartModule, start: number) => Promise<ClassChange>
-): Promise<readonly BuiltStart[]> {
-  const starts = [
+  changeAt: (module: ModuleFrom, sourceVersion: number) => Promise<ClassChange>
+): Promise<readonly BuiltUpgrade[]> {
+  const sourceVersions = [
     ...new Set([place.mainBase, ...place.supersedes, ...modules.flatMap(each => (place.channels && each.from) ?? [])])
   ]
-  const own: BuiltStart[] = []
-  const cover = (newClass: string, start: number): BuiltStart | undefined => {
-    const found = own.filter(each => each.change.fields.newClass === newClass && fits(log, each, start))
-    return found.find(each => each.start === start) ?? found.at(-1)
+  const own: BuiltUpgrade[] = []
+  const cover = (newClass: string, sourceVersion: number): BuiltUpgrade | undefined => {
+    const found = own.filter(each => each.change.fields.newClass === newClass && fits(log, each, sourceVersion))
+    return found.find(each => each.sourceVersion === sourceVersion) ?? found.at(-1)
   }
   for (const module of modules.toSorted((a, b) => rankOf(b) - rankOf(a))) {
     const { newClass } = module.facts
-    const free = starts.filter(at => !own.some(each => each.start === at && each.change.fields.newClass === newClass))
-    const open = defaultStartsOf(place).filter(each => free.includes(each))
-    const start = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
-    if (module.isImplied === true && isChosen(cover(newClass, start ?? 0)?.module)) continue
-    if (start !== undefined && free.includes(start)) own.push({ start, module, change: await changeAt(module, start) })
+    const free = sourceVersions.filter(
+      at => !own.some(each => each.sourceVersion === at && each.change.fields.newClass === newClass)
+    )
+    const open = defaultSourceVersionsOf(place).filter(each => free.includes(each))
+    const sourceVersion = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
+    if (module.isImplied === true && isChosen(cover(newClass, sourceVersion ?? 0)?.module)) continue
+    if (sourceVersion !== undefined && free.includes(sourceVersion))
+      own.push({ sourceVersion, module, change: await changeAt(module, sourceVersion) })
     else if (module.isImplied !== true && !own.some(each => each.module.source === module.source))
       throw new InstarError(
         'BadInput',
@@ -65,39 +68,41 @@ export async function assignStarts(
       )
   }
   const names = [...new Set(own.map(each => each.change.fields.newClass))]
-  return starts
+  return sourceVersions
     .toSorted((a, b) => b - a)
-    .flatMap(start => names.flatMap(name => cover(name, start) ?? []).map(each => ({ ...each, start })))
+    .flatMap(sourceVersion =>
+      names.flatMap(name => cover(name, sourceVersion) ?? []).map(each => ({ ...each, sourceVersion }))
+    )
 }
 
-/** The author's modules for one start come first, and the implied starts last. */
-function rankOf({ from = 0, isImplied }: StartModule): number {
+/** The author's modules for one source version come first, and the implied source versions last. */
+function rankOf({ from = 0, isImplied }: ModuleFrom): number {
   return isImplied === true ? -1 : from
 }
 
-/** Whether the author has named the start of a module. */
-export function isChosen(module: StartModule | undefined): boolean {
+/** Whether the author has named the source version of a module. */
+export function isChosen(module: ModuleFrom | undefined): boolean {
   return module?.from !== undefined && module.isImplied !== true
 }
 
-function fits(log: VersionLog, { start, module, change: { fields } }: BuiltStart, other: number): boolean {
+function fits(log: VersionLog, { sourceVersion, module, change: { fields } }: BuiltUpgrade, other: number): boolean {
   if (module.notFrom?.includes(other) === true) return false
   const name = fields.oldClass ?? fields.newClass
-  return layoutOf(log, name, other) === layoutOf(log, name, start)
+  return layoutOf(log, name, other) === layoutOf(log, name, sourceVersion)
 }
 
-/** Returns those of these starts from which some class needs an upgrade and has none. */
-export function startsWithoutUpgrade(
-  built: readonly BuiltStart[],
+/** Returns those of these source versions from which some class needs an upgrade and has none. */
+export function versionsWithoutUpgrade(
+  built: readonly BuiltUpgrade[],
   log: VersionLog,
   mainBase: number,
-  starts: readonly number[]
+  sourceVersions: readonly number[]
 ): number[] {
   const good = classesAt(log, mainBase)
   const classesCount = new Set(built.map(each => each.change.fields.newClass)).size
-  return starts.filter(start => {
-    const upgraded = built.filter(each => each.start === start).map(each => each.change.fields.oldClass)
-    const superseded = [...classesAt(log, start)].filter(([name, upgrade]) => upgrade !== good.get(name))
+  return sourceVersions.filter(sourceVersion => {
+    const upgraded = built.filter(each => each.sourceVersion === sourceVersion).map(each => each.change.fields.oldClass)
+    const superseded = [...classesAt(log, sourceVersion)].filter(([name, upgrade]) => upgrade !== good.get(name))
     return upgraded.length < classesCount || superseded.some(([name]) => !upgraded.includes(name))
   })
 }
@@ -106,21 +111,21 @@ export function startsWithoutUpgrade(
 export function assertNotOlderCode(
   { facts, built, builtProgram, source }: BuiltClass,
   log: VersionLog,
-  start: number
+  sourceVersion: number
 ): void {
   const { newClass } = facts
   const bundlesOf = (module: string, program?: Program): string[] =>
     program === undefined ? [module] : filesOfProgram(program).map(each => each.bundle)
   const bundles = bundlesOf(built.bundle, builtProgram?.program)
-  const last = upgradePathTo(log, { since: 1, className: newClass }, start).findLast(version => {
+  const last = upgradePathTo(log, { since: 1, className: newClass }, sourceVersion).findLast(version => {
     const upgrade = classesAt(log, version).get(newClass)
     const published = upgrade === undefined ? [] : bundlesOf(upgrade.bundle, upgrade.program)
     return bundles.every(each => published.includes(each))
   })
-  if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, start)) return
+  if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, sourceVersion)) return
   throw new InstarError(
     'BadInput',
-    `${source} is the code of version ${last}, but the state of version ${start} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --reads ${start}.`
+    `${source} is the code of version ${last}, but the state of version ${sourceVersion} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --reads ${sourceVersion}.`
   )
 }
 

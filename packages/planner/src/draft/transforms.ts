@@ -15,7 +15,7 @@ import {
   migrationAt,
   missingMigrations,
   stableChannel,
-  startOf,
+  sourceVersionOf,
   stepOfVersion,
   stepsAt,
   type Lineage,
@@ -23,12 +23,12 @@ import {
 } from '@instar/core'
 import { codeOf } from './superseding.js'
 
-/** Returns the versions whose transforms the code of `versions` has, but the state of `start` lacks. */
-export function transformsAfter(log: VersionLog, start: number, versions: readonly number[]): number[] {
-  return [...classesAt(log, start).keys()]
-    .flatMap(name => findLineage(log, name, start) ?? [])
+/** Returns the versions whose transforms the code of `versions` has, but the state of `sourceVersion` lacks. */
+export function transformsAfter(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
+  return [...classesAt(log, sourceVersion).keys()]
+    .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
     .flatMap(lineage =>
-      missingMigrations(log, lineage, start, versions).filter(each => !isStep(log, lineage, each, each))
+      missingMigrations(log, lineage, sourceVersion, versions).filter(each => !isStep(log, lineage, each, each))
     )
 }
 
@@ -55,27 +55,27 @@ export function assertTransformIsForStable(log: VersionLog): void {
 }
 
 /**
- * Returns the starts at which the release would leave a transform out, or could run it twice.
+ * Returns the source versions at which the release would leave a transform out, or could run it twice.
  *
  * @param log ends with the release
  * @param builtOn the versions whose code the release continues
- * @param decided the starts for which the author has named a module, or has said that the code reads them
+ * @param decided the source versions for which the author has named a module, or has said that the code reads them
  */
-export function undecidedStarts(
+export function undecidedSourceVersions(
   log: VersionLog,
   builtOn: readonly number[],
   decided: readonly number[]
-): Array<{ start: number; cause: string }> {
+): Array<{ sourceVersion: number; cause: string }> {
   const { version, classes, supersedes } = entryOf(log, log.length).descriptor
   const parents = builtOn.filter(each => !supersedes.includes(each))
   const kept = ancestryOf(log, parents)
   return classes.flatMap(upgrade => {
     const { oldClass = '', compatible, contract, transform } = upgrade
-    const start = startOf(upgrade, version)
-    const lineage = findLineage(log, oldClass, start)
-    if (lineage === undefined || decided.includes(start) || supersedes.includes(start)) return []
-    const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, start).get(oldClass)))
-    const lacked = missingMigrations(log, lineage, start, builtOn).find(each => {
+    const sourceVersion = sourceVersionOf(upgrade, version)
+    const lineage = findLineage(log, oldClass, sourceVersion)
+    if (lineage === undefined || decided.includes(sourceVersion) || supersedes.includes(sourceVersion)) return []
+    const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, sourceVersion).get(oldClass)))
+    const lacked = missingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
       const earlier = migrationAt(log, lineage, each)
       if (isStep(log, lineage, each, version)) return false
       // The module that leads to a contract brings the transform of that change.
@@ -84,24 +84,24 @@ export function undecidedStarts(
     })
     if (lacked !== undefined)
       return {
-        start,
-        cause: `Version ${lacked} converts the data, but this release would leave that out at peers with version ${start}.`
+        sourceVersion,
+        cause: `Version ${lacked} converts the data, but this release would leave that out at peers with version ${sourceVersion}.`
       }
     if (!compatible || transform === 'none') return []
-    const { reverts, classes: before } = entryOf(log, start).descriptor
+    const { reverts, classes: before } = entryOf(log, sourceVersion).descriptor
     const [had] =
       reverts === undefined
-        ? parents.flatMap(each => transformsAfter(log, each, [start]))
+        ? parents.flatMap(each => transformsAfter(log, each, [sourceVersion]))
         : transformsAfter(
             log,
-            start,
-            before.map(each => startOf(each, start))
+            sourceVersion,
+            before.map(each => sourceVersionOf(each, sourceVersion))
           )
     return had === undefined
       ? []
       : {
-          start,
-          cause: `Peers with version ${start} may have had the transform of version ${had}, which this release could repeat.`
+          sourceVersion,
+          cause: `Peers with version ${sourceVersion} may have had the transform of version ${had}, which this release could repeat.`
         }
   })
 }

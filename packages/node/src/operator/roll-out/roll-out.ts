@@ -6,7 +6,7 @@ import {
   haltOrForkOf,
   plural,
   shortPeer,
-  startOf,
+  sourceVersionOf,
   durationWords,
   upgradeWords,
   versionStates,
@@ -307,7 +307,10 @@ function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['
   return classes
     .filter(each => each.oldClass !== undefined)
     .map(upgrade => {
-      const words = upgradeWords(upgrade, { old: `version ${startOf(upgrade, version)}`, new: `version ${version}` })
+      const words = upgradeWords(upgrade, {
+        old: `version ${sourceVersionOf(upgrade, version)}`,
+        new: `version ${version}`
+      })
       return row(upgrade.newClass, upgrade.schedule, words)
     })
 }

@@ -5,7 +5,7 @@ import {
   endpointsOf,
   isDirect,
   isIntroducedInWaves,
-  startOf,
+  sourceVersionOf,
   stateWords,
   upgradeWords,
   type ClassUpgrade,
@@ -17,7 +17,7 @@ import {
   updateWords,
   baseOf,
   channelsOf,
-  startsOf,
+  sourceVersionsOf,
   sortSteps,
   stepWords,
   type Steps
@@ -38,7 +38,7 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
     `created ${descriptor.createdAt}, for Instar ${descriptor.runtime}`,
     ...describeChannels(descriptor),
     ...(descriptor.supersedes.length === 0 ? [] : [describeSuperseding(descriptor)]),
-    ...(descriptor.withoutUpgradeFrom ?? []).map(start => describeMissingStart(start, descriptor)),
+    ...(descriptor.withoutUpgradeFrom ?? []).map(sourceVersion => describeMissingUpgrade(sourceVersion, descriptor)),
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
     ...(descriptor.steps ?? []).flatMap(describeSteps),
     ...describeUpdate(descriptor),
@@ -103,7 +103,7 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
       ? 'of unknown size'
       : `${bundleBytes(manifest)} bytes in ${plural(manifest.files.length, 'file')}`
   return [
-    `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeStart(upgrade, descriptor)}`,
+    `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeSourceVersion(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
     ...(upgrade.migrations ?? [])
       .filter(each => each < descriptor.version)
@@ -167,7 +167,7 @@ function describeEndpoints(endpoints: readonly Endpoint[], mayOverlap: boolean):
 }
 
 function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[] {
-  const old = `version ${startOf(upgrade, version)}`
+  const old = `version ${sourceVersionOf(upgrade, version)}`
   const words = upgradeWords(upgrade, { old, new: `version ${version}` })
   return [
     ...(upgrade.compatible
@@ -185,16 +185,18 @@ function describeSuperseding({ version, supersedes }: Descriptor): string {
   return `REPAIRS ${supersedes.length === 1 ? 'version' : 'versions'} ${list}: no peer upgrades to ${supersedes.length === 1 ? 'it' : 'them'} any more; peers that run one upgrade from it to version ${version}, and all others skip ${supersedes.length === 1 ? 'it' : 'them'}`
 }
 
-function describeMissingStart(start: number, { reverts }: Descriptor): string {
+function describeMissingUpgrade(sourceVersion: number, { reverts }: Descriptor): string {
   if (reverts === 'snapshot')
-    return `REVERTS version ${start}: a program that has committed it returns to its SNAPSHOT once its operator approves, and then LACKS all newer writes, which are set aside; other classes roll back by their reverse transform or twin`
+    return `REVERTS version ${sourceVersion}: a program that has committed it returns to its SNAPSHOT once its operator approves, and then LACKS all newer writes, which are set aside; other classes roll back by their reverse transform or twin`
   return reverts
-    ? `REVERTS version ${start}: peers that have committed it roll back as soon as their groups allow, by its reverse transform or its twin, and LOSE what such a rollback loses`
-    : `has NO upgrade from version ${start}: a peer that has committed it stays there until a later repair has one`
+    ? `REVERTS version ${sourceVersion}: peers that have committed it roll back as soon as their groups allow, by its reverse transform or its twin, and LOSE what such a rollback loses`
+    : `has NO upgrade from version ${sourceVersion}: a peer that has committed it stays there until a later repair has one`
 }
 
-function describeStart(upgrade: ClassUpgrade, descriptor: Descriptor): string {
-  return startsOf(descriptor).length === 1 ? '' : `, for peers that run version ${startOf(upgrade, descriptor.version)}`
+function describeSourceVersion(upgrade: ClassUpgrade, descriptor: Descriptor): string {
+  return sourceVersionsOf(descriptor).length === 1
+    ? ''
+    : `, for peers that run version ${sourceVersionOf(upgrade, descriptor.version)}`
 }
 
 /** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */

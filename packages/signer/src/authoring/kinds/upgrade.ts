@@ -10,8 +10,8 @@ import {
   InstarError,
   parseDescriptor,
   parseManifest,
-  startOf,
-  startsOf,
+  sourceVersionOf,
+  sourceVersionsOf,
   withRuntime,
   type Descriptor,
   type Manifest,
@@ -117,13 +117,13 @@ function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void
   const log = trustedLog(trusted)
   const flaw = flawInHistory(log, descriptor)
   if (flaw !== undefined) throw cannotPropose(flaw)
-  for (const start of startsOf(descriptor)) assertClassesFit(descriptor, start, log)
+  for (const sourceVersion of sourceVersionsOf(descriptor)) assertClassesFit(descriptor, sourceVersion, log)
 }
 
-function assertClassesFit({ version, classes }: Descriptor, start: number, log: VersionLog): void {
-  const left = new Set(classesAt(log, start).keys())
-  const here = classes.filter(each => startOf(each, version) === start)
-  const at = start === version - 1 ? 'the network' : `version ${start}`
+function assertClassesFit({ version, classes }: Descriptor, sourceVersion: number, log: VersionLog): void {
+  const left = new Set(classesAt(log, sourceVersion).keys())
+  const here = classes.filter(each => sourceVersionOf(each, version) === sourceVersion)
+  const at = sourceVersion === version - 1 ? 'the network' : `version ${sourceVersion}`
   for (const { oldClass } of here) {
     if (oldClass !== undefined && !left.delete(oldClass))
       throw cannotPropose(`it upgrades ${oldClass}, which ${at} does not have`)

@@ -1,7 +1,7 @@
 import { stableChannel } from './channel-name.js'
 
 /** The part of a descriptor that defines from which versions its class upgrades start. */
-interface Starting {
+interface WithSourceVersions {
   readonly version: number
   readonly channels?: Readonly<Record<string, number>> | undefined
   readonly includes?: readonly number[] | undefined
@@ -16,24 +16,27 @@ interface Starting {
 }
 
 /** Returns the version from which a class upgrade to `version` starts. */
-export function startOf({ from }: { readonly from?: number | undefined }, version: number): number {
+export function sourceVersionOf({ from }: { readonly from?: number | undefined }, version: number): number {
   return from ?? version - 1
 }
 
 /** Returns the channels that get a version of the service. */
-export function channelsOf({ channels }: Pick<Starting, 'channels'>): readonly string[] {
+export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): readonly string[] {
   return channels === undefined ? [stableChannel] : Object.keys(channels).sort()
 }
 
 /** Returns the version that this one follows in a channel. For a channel that does not get it, the stable channel counts, or the oldest base. */
-export function baseOf({ version, channels, supersedes }: Omit<Starting, 'classes'>, channel = stableChannel): number {
+export function baseOf(
+  { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,
+  channel = stableChannel
+): number {
   if (channels === undefined) return version - 1 - supersedes.length
   const own = [channel, stableChannel].find(each => Object.hasOwn(channels, each))
   return (own === undefined ? undefined : channels[own]) ?? Math.min(...Object.values(channels))
 }
 
 /** Returns the versions whose changes this version contains: those that it follows, and those that it includes. */
-export function parentsOf(descriptor: Omit<Starting, 'classes'>): readonly number[] {
+export function parentsOf(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
   const bases = channelsOf(descriptor).map(channel => baseOf(descriptor, channel))
   return [...new Set([...bases, ...(descriptor.includes ?? [])])]
 }
@@ -42,18 +45,18 @@ export function parentsOf(descriptor: Omit<Starting, 'classes'>): readonly numbe
  * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several if the
  * descriptor supersedes other versions, or takes in peers from other channels.
  */
-export function startsOf(descriptor: Starting): readonly number[] {
+export function sourceVersionsOf(descriptor: WithSourceVersions): readonly number[] {
   const { version, channels, supersedes, classes } = descriptor
-  const further = channels === undefined ? [] : classes.map(each => startOf(each, version))
+  const further = channels === undefined ? [] : classes.map(each => sourceVersionOf(each, version))
   return [...new Set([...parentsOf(descriptor), ...supersedes, ...further])].sort((a, b) => b - a)
 }
 
 /** Checks the fields for channels. Only a release for the stable channel may bring a new contract, so contracts stay in one line (§4). */
-export function flawOfChannels(descriptor: Starting): string | undefined {
+export function flawOfChannels(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, includes, classes } = descriptor
   if (channels === undefined) return includes && '`includes` needs `channels`'
   if (classes.length === 0) return 'an update of Instar is for all channels, and names none'
-  if (startsOf(descriptor).some(each => each >= version)) return 'it must start from earlier versions'
+  if (sourceVersionsOf(descriptor).some(each => each >= version)) return 'it must start from earlier versions'
   const changed = classes.find(({ newClass }) => !classes.some(each => each.newClass === newClass && each.compatible))
   return changed === undefined || Object.hasOwn(channels, stableChannel)
     ? undefined
@@ -64,32 +67,32 @@ export function flawOfChannels(descriptor: Starting): string | undefined {
  * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
  * version, that upgrade has no `oldClass`. Upgrades may be missing only from the versions in `withoutUpgradeFrom`.
  */
-export function flawOfStarts(descriptor: Starting): string | undefined {
+export function flawOfSourceVersions(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, supersedes, withoutUpgradeFrom = [], classes } = descriptor
   if (withoutUpgradeFrom.some(each => !supersedes.includes(each)))
     return '`withoutUpgradeFrom` may list only superseded versions'
-  const starts = startsOf(descriptor)
+  const sourceVersions = sourceVersionsOf(descriptor)
   if (classes.some(each => each.from === version - 1))
     return `a class upgrade from version ${version - 1} must not contain \`from\`: that is the default`
-  for (const start of starts) {
-    const here = classes.filter(each => startOf(each, version) === start)
+  for (const sourceVersion of sourceVersions) {
+    const here = classes.filter(each => sourceVersionOf(each, version) === sourceVersion)
     const names = here.map(each => each.newClass)
     const olds = here.flatMap(each => each.oldClass ?? [])
-    const from = starts.length === 1 ? '' : ` from version ${start}`
+    const from = sourceVersions.length === 1 ? '' : ` from version ${sourceVersion}`
     if (new Set(names).size !== names.length) return `two class upgrades lead${from} to the same class`
     if (new Set(olds).size !== olds.length) return `two class upgrades start${from} from the same class`
   }
   for (const { newClass } of classes) {
-    const missing = starts.find(
-      start =>
-        !withoutUpgradeFrom.includes(start) &&
-        !classes.some(each => each.newClass === newClass && startOf(each, version) === start)
+    const missing = sourceVersions.find(
+      sourceVersion =>
+        !withoutUpgradeFrom.includes(sourceVersion) &&
+        !classes.some(each => each.newClass === newClass && sourceVersionOf(each, version) === sourceVersion)
     )
     if (missing !== undefined)
-      return `${channels === undefined ? `it supersedes version ${version - starts.length + 1}, and ` : ''}the class ${newClass} cannot be reached from version ${missing}`
+      return `${channels === undefined ? `it supersedes version ${version - sourceVersions.length + 1}, and ` : ''}the class ${newClass} cannot be reached from version ${missing}`
   }
-  const stray = classes.find(each => !starts.includes(startOf(each, version)))
+  const stray = classes.find(each => !sourceVersions.includes(sourceVersionOf(each, version)))
   return stray === undefined
     ? undefined
-    : `a class upgrade to ${stray.newClass} starts from version ${startOf(stray, version)}, which is not a valid starting point for this version`
+    : `a class upgrade to ${stray.newClass} starts from version ${sourceVersionOf(stray, version)}, which is not a source version of this version`
 }
