@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: Failures or doubts have paused the roll-out of version {{ $labels.version }}.
+          summary: Failures or inconclusive results have paused the roll-out of version {{ $labels.version }}.
           description: Run `instar status {{ $labels.version }}` to find the failed peers, and `instar why` there to see the errors. Then release a repair, or run `instar revert`.
 
       - alert: InstarPeerDown

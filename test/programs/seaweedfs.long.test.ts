@@ -67,7 +67,7 @@ test(
         await expect(rclone('ls :s3:files')).rejects.toThrow('SignatureDoesNotMatch')
         return author.succeed('why')
       }, patiently)
-      .toMatch(/in doubt.*accepted only 0 of/s)
+      .toMatch(/inconclusive.*accepted only 0 of/s)
     await author.succeed('halt --local 2 --yes')
     await peer.until('runs version 1', ({ running }) => running.version === 1, patiently.timeout)
     await writeAndCheck()

@@ -51,7 +51,7 @@ for (const port of process.argv.slice(2))
   createServer(({ headers }, response) => response.writeHead(headers.cookie ? 200 : 401).end()).listen(port, '127.0.0.1')`
 
 test(
-  "each listener of a program is checked by its own rules, and the program's refusals raise no doubt",
+  "each listener of a program is checked by its own rules, and the program's refusals make no trial inconclusive",
   { timeout },
   async () => {
     const instar = new Installation(clone, await createHome())

@@ -386,9 +386,9 @@ function report(peer: SimulatedPeer, kind: 'accepts' | 'refuses' | 'throws', was
   })
 }
 
-describe(`a trial in doubt (seed ${seed})`, () => {
+describe(`an inconclusive trial (seed ${seed})`, () => {
   /** Lets the deadline pass, and the time after which a slow peer is passed over. The peers before `place` get no calls. */
-  function inDoubtAt(place: number): RollOut {
+  function inconclusiveAt(place: number): RollOut {
     const rollOut = new RollOut()
     rollOut.traffic = peer => (peer === rollOut.line[place] ? report(peer, 'refuses') : undefined)
     rollOut.pass(2 * pastDeadline)
@@ -396,32 +396,32 @@ describe(`a trial in doubt (seed ${seed})`, () => {
   }
 
   it('holds later waves past the deadline, and is a problem at every peer, until the figures recover', () => {
-    const rollOut = inDoubtAt(0)
+    const rollOut = inconclusiveAt(0)
     expect(rollOut.ran).toEqual([0])
     for (const peer of rollOut.line.slice(1))
-      expect(problemsAt(peer)).toMatch(/in doubt at .*accepted only 0 of 100.*`instar resume 2`/)
+      expect(problemsAt(peer)).toMatch(/inconclusive at .*accepted only 0 of 100.*`instar resume 2`/)
     rollOut.traffic = peer => report(peer, 'accepts')
     rollOut.pass(3 * minute)
     expect([rollOut.committed(), rollOut.line.map(problemsAt).join('')]).toEqual([10, ''])
   })
 
   it('is not outvoted by idle peers, but by one peer that passes with real calls', () => {
-    const rollOut = inDoubtAt(5)
+    const rollOut = inconclusiveAt(5)
     expect(rollOut.ran).toEqual([0, 1, 2, 3, 4, 5, 6])
-    expect(problemsAt(rollOut.line[0])).toContain('in doubt at')
+    expect(problemsAt(rollOut.line[0])).toContain('inconclusive at')
     report(rollOut.line[0], 'accepts')
     rollOut.pass(3 * minute)
     expect([rollOut.committed(), problemsAt(rollOut.line[0])]).toEqual([9, ''])
   })
 
-  it('holds nobody after a signed resume, although the next doubt does', () => {
-    const rollOut = inDoubtAt(0)
+  it('holds nobody after a signed resume, although the next inconclusive result does', () => {
+    const rollOut = inconclusiveAt(0)
     rollOut.traffic = peer => report(peer, 'refuses')
     for (const peer of rollOut.line) peer.input(resume)
     rollOut.pass(pastDeadline)
     const { ran } = rollOut
     expect(ran.length).toBeLessThan(4)
-    expect(problemsAt(rollOut.line[9]!)).toContain('in doubt at')
+    expect(problemsAt(rollOut.line[9]!)).toContain('inconclusive at')
     for (const peer of rollOut.line) peer.input({ ...resume, order: '2026-01-01T02:00:00.000Z' })
     rollOut.traffic = () => undefined
     rollOut.pass(5 * minute)
@@ -429,7 +429,7 @@ describe(`a trial in doubt (seed ${seed})`, () => {
   })
 
   it('holds no peer whose operator approves, and nobody once it is silent', () => {
-    const rollOut = inDoubtAt(0)
+    const rollOut = inconclusiveAt(0)
     rollOut.line[9]!.input({ fact: 'operator', word: 'approve', version: 2 })
     rollOut.pass(3 * minute)
     expect(rollOut.ran).toEqual([0, 9])
@@ -444,7 +444,7 @@ describe(`a trial in doubt (seed ${seed})`, () => {
     const members = [
       ...passed,
       other('peer 7', 'waiting', { place: 0.85 }),
-      other('peer 8', 'trial', { place: 0.9, isInDoubt: true })
+      other('peer 8', 'trial', { place: 0.9, isInconclusive: true })
     ]
     const decide = (place: number) =>
       ask(inWaves([{ type: 'rolling', maxUnavailable: 2 }]), self('m', { place }), members)

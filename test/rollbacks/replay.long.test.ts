@@ -39,10 +39,12 @@ describe('a bad release that passes its health check', options, () => {
     expect(await author.succeed('status')).toContain('nothing was replayed, because the running release answers no')
   })
 
-  test('is in doubt if a rare write fails', async () => {
+  test('is inconclusive if a rare write fails', async () => {
     const { author, peer } = await usedShop()
     keepShopping(peer)
-    expect(await author.fail(1, `release refunds-500 ${trial}`)).toMatch(/in doubt .*POST \/refunds\/<n> worked before/)
+    expect(await author.fail(1, `release refunds-500 ${trial}`)).toMatch(
+      /inconclusive .*POST \/refunds\/<n> worked before/
+    )
     expect(await peer.status()).toMatchObject({ running: { version: 2 }, floor: 1 })
   })
 

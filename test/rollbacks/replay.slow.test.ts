@@ -5,14 +5,14 @@ import { quickly } from '../fixtures/releases.js'
 import { browse, openShop, session, visit } from './web-shop.js'
 
 test(
-  'a replay catches a release before its switch, and a failing route puts a trial in doubt',
+  'a replay catches a release before its switch, and a failing route makes a trial inconclusive',
   needs('bubblewrap'),
   async () => {
     const { author, peers } = await openShop()
     const [peer] = peers
     await browse(peer)
     const caught = await author.fail(1, `release invoices-500 ${quickly}`)
-    expect(caught).toMatch(/Version 2 is in doubt .*GET \/invoices\/<n> answers with status 500.*instar resume 2/s)
+    expect(caught).toMatch(/Version 2 is inconclusive .*GET \/invoices\/<n> answers with status 500.*instar resume 2/s)
 
     // The restart loses the sample, but not the verdict.
     await peer.stop()
@@ -28,13 +28,13 @@ test(
     await peer.until('is on trial', ({ running }) => running.version === 3)
     expect(await author.succeed('status')).toContain('replay   v3: 3 of 3 recent reads showed no difference')
     for (let id = 1; id <= 5; id++) expect(await visit(peer, `POST /refunds/${id}`)).toContain('500')
-    const { versions } = await peer.until('is in doubt', status => status.versions.at(-1)?.doubt !== undefined)
+    const { versions } = await peer.until('is inconclusive', status => status.versions.at(-1)?.doubt !== undefined)
     expect(versions.at(-1)).toMatchObject({
       phase: 'trial',
       doubt: expect.stringMatching(/^POST \/refunds\/<n> worked/) as string
     })
     await author.succeed('resume 3 --yes')
-    await peer.until('has no doubt', status => status.versions.at(-1)?.doubt === undefined)
+    await peer.until('has no inconclusive result', status => status.versions.at(-1)?.doubt === undefined)
 
     expect(caught + (await author.succeed('why --json')) + (await author.succeed('status --json'))).not.toContain(
       session

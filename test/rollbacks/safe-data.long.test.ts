@@ -35,7 +35,7 @@ test(
     await once(upstream, 'listening')
     await adoptDiary({ upstream: `http://127.0.0.1:${(upstream.address() as AddressInfo).port}` })
     await release('fragile', { schedule: 'eager', stable: '0s' })
-    await peer.until('is in doubt', ({ versions }) => versions.at(-1)?.doubt !== undefined)
+    await peer.until('is inconclusive', ({ versions }) => versions.at(-1)?.doubt !== undefined)
     expect(requests).toBe(1)
     await peer.control.approve(2)
     await reaches('committed')

@@ -12,12 +12,14 @@ test('a canary that refuses all calls holds the other peer past the deadline', {
   const first = (await runs()).indexOf(2)
   const [canary, other] = [peers[first]!, peers[1 - first]!]
   await send(canary, 20, 403)
-  expect(await release).toContain('Version 2 is in doubt')
-  await other.until('knows of the doubt', ({ problems }) => problems.some(each => each.includes('is in doubt at')))
+  expect(await release).toContain('Version 2 is inconclusive')
+  await other.until('knows of the inconclusive result', ({ problems }) =>
+    problems.some(each => each.includes('is inconclusive at'))
+  )
   const { code, out, err } = await author.run(`status --check --data peer-${2 - first}`)
   expect([code, out + err]).toEqual([1, expect.stringMatching(/accepted only 0 of 20 calls.*`instar resume 2`/)])
 
-  await other.until('is overdue', ({ problems }) => problems.some(each => /overdue.*in doubt/.test(each)))
+  await other.until('is overdue', ({ problems }) => problems.some(each => /overdue.*inconclusive/.test(each)))
   await author.succeed('resume 2 --reason expected --yes')
   await other.until('goes on', ({ running }) => running.version === 2)
 })

@@ -154,7 +154,7 @@ it.each([[[10]], [[10, 50]]])(
   }
 )
 
-it('a peer whose rehearsal is in doubt gives its place to the next, and stays behind after the deadline', () => {
+it('a peer whose rehearsal is inconclusive gives its place to the next, and stays behind after the deadline', () => {
   const doubt = { doubt: 'bothFail', skipped: 'a typo' } as const
   const untested = (peer: SimulatedPeer) => (peer === rollOut.line[0] ? doubt : undefined)
   const rollOut: RollOut = new RollOut(3, waves, { transform: 'whole', back: 'copy' }, { untested })

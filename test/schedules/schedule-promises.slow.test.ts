@@ -131,7 +131,8 @@ describe('rolling upgrades one peer at a time', () => {
     const [first] = simulation.peers.toSorted((a, b) => place(a) - place(b))
     first!.input({ fact: 'operator', word: 'hold' })
     wait(simulation, minute)
-    for (const peer of simulation.peers) peer.trust({ fact: 'halt', version: 2, unload, reason: 'a doubt' })
+    for (const peer of simulation.peers)
+      peer.trust({ fact: 'halt', version: 2, unload, reason: 'an inconclusive result' })
     first!.input({ fact: 'operator', word: 'resume' })
     wait(simulation, hour)
     for (const peer of simulation.peers) peer.trust({ fact: 'resume', version: 2, order: 'resume' })
@@ -150,7 +151,8 @@ describe('rolling upgrades one peer at a time', () => {
 
 describe('peers do not all start together after a long delay', () => {
   function haltForTwoHours(simulation: Simulation): void {
-    for (const peer of simulation.peers) peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'a doubt' })
+    for (const peer of simulation.peers)
+      peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'an inconclusive result' })
     wait(simulation, 2 * hour)
     for (const peer of simulation.peers) peer.trust({ fact: 'resume', version: 2, order: 'resume' })
   }

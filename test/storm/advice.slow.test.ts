@@ -60,9 +60,9 @@ it('advises a plain release after a resumed failure of the newest version', asyn
   expect(status(1).floor).toBe(3)
 })
 
-it('calls a roll-out in doubt, and offers both decisions', async () => {
+it('calls a roll-out inconclusive, and offers both decisions', async () => {
   const { rollOut } = await after({ does: 'release', change: { flaw: 'refusals', schedule: 'eager' } })
-  expect(rollOut(2).summary).toContain('Version 2 is in doubt at')
+  expect(rollOut(2).summary).toContain('Version 2 is inconclusive at')
   expect(rollOut(2).actions.map(each => each.label)).toEqual(['Keep', 'Roll back'])
 })
 

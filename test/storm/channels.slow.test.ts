@@ -199,7 +199,7 @@ const stories = {
       { does: 'peer policy channel', channel: 'beta', at: 2, thenMs: 40_000 }
     ]
   },
-  'a peer changes its channel with a trial in doubt, whose repair is for the old channel': {
+  'a peer changes its channel with an inconclusive trial, whose repair is for the old channel': {
     ...story(['v1', 'stable', 'v1', 'v1'], false),
     seed: 1776099113,
     steps: [

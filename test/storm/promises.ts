@@ -58,7 +58,7 @@ export class Promises implements Observer {
   readonly #mistake: Mistake
   /** For each peer, the plan of its last switch. */
   readonly #plans = new Map<SimulatedPeer, HostPlan>()
-  /** The versions that have failed or were in doubt since their last resume. */
+  /** The versions that have failed or were inconclusive since their last resume. */
   readonly #troubled = new Set<number>()
   /** The versions that a peer has committed, or that the authors have resumed. */
   readonly #released = new Set<number>()
@@ -253,7 +253,10 @@ export class Promises implements Observer {
         channelOf(announcement) === channel &&
         announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt)
       )
-        throw new Breach('E', `peer ${peer.index} installs version ${version}, whose trial is in doubt at a live peer`)
+        throw new Breach(
+          'E',
+          `peer ${peer.index} installs version ${version}, whose trial is inconclusive at a live peer`
+        )
   }
 
   #checkCommit(peer: SimulatedPeer, version: number): void {

@@ -38,7 +38,7 @@ it.for<[what: string, steps: Step[]]>([
     'whose calls fail after the commit',
     [{ does: 'idle', at: 1 }, release({ channel: 'beta', flaw: 'errors' }), { does: 'idle', at: 1, thenMs }]
   ],
-  ['that is in doubt', [release({ channel: 'beta', flaw: 'refusals' })]]
+  ['that is inconclusive', [release({ channel: 'beta', flaw: 'refusals' })]]
 ])('refuses a beta %s, until the authors resume it', async ([, steps]) => {
   const { take, draftPromotion } = await after(channels, steps)
   await expect(draftPromotion(2)).rejects.toThrow('first run instar resume 2')

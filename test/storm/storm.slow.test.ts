@@ -65,7 +65,7 @@ const stories = {
     ...everywhere('idle'),
     { does: 'return', ...settles }
   ),
-  'the deadline passes while the first trial is in doubt': ofProgram(release({ flaw: 'refusals' }), {
+  'the deadline passes while the first trial is inconclusive': ofProgram(release({ flaw: 'refusals' }), {
     does: 'a week passes',
     ...settles
   }),

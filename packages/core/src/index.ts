@@ -264,7 +264,7 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
-export { alarmingDoubts, alarmingFailures, isPaused } from './gates/pause.js'
+export { pausingPeers, alarmingFailures, isPaused } from './gates/pause.js'
 export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
 export {
   guides,
@@ -274,8 +274,16 @@ export {
   waitsForUnknownVersion,
   isAlone
 } from './lifecycle/join.js'
-export { adviceOn, adviceOnSkip, isDoubt, isWait, kindOf, wordsThere, type Problem } from './problems/advice.js'
-export { adviceHere, doubtWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
+export {
+  adviceOn,
+  adviceOnSkip,
+  isInconclusiveCode,
+  isWait,
+  kindOf,
+  wordsThere,
+  type Problem
+} from './problems/advice.js'
+export { adviceHere, inconclusiveWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
 export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
 export type { OperatorOrder, Remedy } from './problems/remedies.js'
@@ -299,14 +307,14 @@ export { crashLoopOf, crashLoopWords } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
 export {
   isErrorStatus,
-  rehearsalDoubts,
+  inconclusiveRehearsals,
   routeErrorsMin,
   slowCallMs,
   type AnswerFigures,
-  type RehearsalDoubt
-} from './health/doubt.js'
+  type InconclusiveRehearsal
+} from './health/inconclusive.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf } from './hosting/judged-version.js'
-export { doubtOf, isCaught } from './hosting/in-doubt.js'
+export { whyInconclusive, isCaught } from './hosting/why-inconclusive.js'
 export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
 export type { CallFigures, FailedOutgoingCall } from './health/error-rate.js'

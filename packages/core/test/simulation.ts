@@ -843,7 +843,7 @@ function describeEffect(effect: Effect): string {
 function describeEntry(entry: JournalEntry): string {
   switch (entry.type) {
     case 'isolation':
-      return `the isolation causes ${entry.causes ?? 'no doubt'}`
+      return `the isolation causes ${entry.causes ?? 'no inconclusive result'}`
     case 'joined':
       return `joined as ${entry.lineage.className} at ${entry.version}`
     case 'served':

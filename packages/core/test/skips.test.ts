@@ -108,20 +108,23 @@ it('skips a version that does not read its data', () => {
   expect(runs()).toEqual([2, 4])
 })
 
-it.for(['holds it', 'is asked', 'has a doubt'])('skips only after an approval if the operator %s', how => {
-  const untested = ({ state }: Simulation['peers'][number]) =>
-    how === 'has a doubt' && state.versions.get(2)?.phase === 'waiting'
-      ? ({ doubt: 'bothFail', skipped: 'no start' } as const)
-      : undefined
-  const { peer, release, order, runs } = start({ faults: { untested } }, asProgram)
-  if (how === 'holds it') peer.input({ fact: 'operator', word: 'hold', version: 2 })
-  if (how === 'is asked') peer.input({ fact: 'policy', unset: [], set: { ask: true } })
-  release()
-  release({ retirement: { quietMs: 3_600_000 } })
-  expect(runs()).toEqual([])
-  order('approve', 3)
-  expect([runs(), peer.isCommittedAt(3), phaseAt(peer.announced!, 2)]).toEqual([[3], true, 'halted'])
-})
+it.for(['holds it', 'is asked', 'has an inconclusive result'])(
+  'skips only after an approval if the operator %s',
+  how => {
+    const untested = ({ state }: Simulation['peers'][number]) =>
+      how === 'has an inconclusive result' && state.versions.get(2)?.phase === 'waiting'
+        ? ({ doubt: 'bothFail', skipped: 'no start' } as const)
+        : undefined
+    const { peer, release, order, runs } = start({ faults: { untested } }, asProgram)
+    if (how === 'holds it') peer.input({ fact: 'operator', word: 'hold', version: 2 })
+    if (how === 'is asked') peer.input({ fact: 'policy', unset: [], set: { ask: true } })
+    release()
+    release({ retirement: { quietMs: 3_600_000 } })
+    expect(runs()).toEqual([])
+    order('approve', 3)
+    expect([runs(), peer.isCommittedAt(3), phaseAt(peer.announced!, 2)]).toEqual([[3], true, 'halted'])
+  }
+)
 
 it('ends a skip that has not begun at a halt, and tries the version again after a resume', () => {
   let bad = 2

@@ -180,7 +180,7 @@ const answered = (accepted: number) =>
   }) as const
 
 /** Starts the trial of an update under which the service refuses all calls. */
-function startInDoubt() {
+function startInconclusive() {
   const started = start()
   const { simulation, peer, publish, settle } = started
   peer.input(answered(40))
@@ -195,8 +195,8 @@ function startInDoubt() {
 it.each<[string, (peer: SimulatedPeer) => void]>([
   ['the figures recover', peer => peer.input(answered(40))],
   ['the operator approves it', peer => peer.input({ fact: 'operator', word: 'approve', version: 2 })]
-])('commits an update in doubt once %s', (_, act) => {
-  const { peer, settle } = startInDoubt()
+])('commits an inconclusive update once %s', (_, act) => {
+  const { peer, settle } = startInconclusive()
   act(peer)
   settle()
   expect(committedRelease(peer.state)).toBe('0.1.0')
@@ -205,8 +205,8 @@ it.each<[string, (peer: SimulatedPeer) => void]>([
 it.each([
   ['a release of the service', serviceRelease, '0.0.0'],
   ['a later update', update('0.1.1'), '0.1.1']
-])('rolls an update in doubt back for %s', (_, next, release) => {
-  const { peer, publish, settle } = startInDoubt()
+])('rolls an inconclusive update back for %s', (_, next, release) => {
+  const { peer, publish, settle } = startInconclusive()
   publish(next)
   settle()
   expect([committedRelease(peer.state), peer.announced?.floor]).toEqual([release, 3])

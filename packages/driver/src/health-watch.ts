@@ -293,7 +293,7 @@ export class CallWindow<Call = FailedCall> {
     this.lastError = lastError ?? this.lastError
   }
 
-  /** Adds an answer to the figures that can put a trial in doubt. */
+  /** Adds an answer to the figures that can make a trial inconclusive. */
   countAnswer(elapsedMs: number, isAccepted: boolean): void {
     this.#current.answers++
     if (isAccepted) this.#current.accepted++

@@ -232,7 +232,7 @@ it('reports a method that worked before the switch, and has five errors without 
   expect(lastReport()).toMatchObject({ failingRoutes: [] })
 })
 
-it('goes on with the failing route of a doubt after a restart', () => {
+it('goes on with the failing route of an inconclusive result after a restart', () => {
   state.running = 2
   state.versions.set(2, { version: 2, phase: 'trial', trial: { round: 0, doubt: { route: 'add' } } } as VersionProgress)
   watch.changed()

@@ -13,7 +13,7 @@ import {
   routelessBundleId,
   toClause,
   type HostPlan,
-  type RehearsalDoubt,
+  type InconclusiveRehearsal,
   type Replay,
   type RoundTrip,
   type RoundTripPlans,
@@ -122,7 +122,9 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
   const { baselines, sampled } = learned
   const outcome =
-    obstacle === undefined ? await upgradeOrDoubt(init, baselines, sampled !== undefined) : { skipped: obstacle }
+    obstacle === undefined
+      ? await upgradeUnlessInconclusive(init, baselines, sampled !== undefined)
+      : { skipped: obstacle }
   const replay = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
@@ -252,8 +254,12 @@ async function withTarget<T>(
   return visiting.catch(() => working ?? visiting)
 }
 
-/** A failure that may not be the new version's fault is a doubt. */
-async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[], isCopyUsed: boolean): Promise<Outcome> {
+/** A failure that may not be the new version's fault is inconclusive. */
+async function upgradeUnlessInconclusive(
+  init: OnCopy,
+  baselines: readonly Baseline[],
+  isCopyUsed: boolean
+): Promise<Outcome> {
   try {
     return await upgrade(init, baselines)
   } catch (thrown) {
@@ -261,9 +267,9 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[], isCo
     // The running release may have left work on the copy that it would finish before a real switch.
     if (isCopyUsed) {
       assertCopied(await copyAgain(init))
-      return upgradeOrDoubt(init, baselines, false)
+      return upgradeUnlessInconclusive(init, baselines, false)
     }
-    const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
+    const inconclusive = (doubt: InconclusiveRehearsal, words: string, cause: string): Outcome => ({
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
       doubt
     })
@@ -271,11 +277,11 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[], isCo
     if (skipped !== undefined) return { skipped }
     const failure = await failureOfRunning(init)
     if (failure !== undefined)
-      return inDoubt('bothFail', 'neither the new nor the running version starts in isolation', failure)
+      return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
     // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
     if (!/read-only file system/i.test(messageOf(thrown))) throw thrown
     const words = 'the new version cannot write outside its data folder in isolation'
-    return inDoubt('writesOutside', words, messageOf(thrown))
+    return inconclusive('writesOutside', words, messageOf(thrown))
   }
 }
 

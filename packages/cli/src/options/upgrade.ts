@@ -27,7 +27,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .duration(
       '--deadline <duration>',
-      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure or a doubt',
+      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure or an inconclusive result',
       '7d'
     )
     .duration(
@@ -115,7 +115,7 @@ export function addRepairOptions(command: Command): Command {
   return command
     .option(
       '--supersedes <version>',
-      'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that is halted, or has failed or is in doubt and was not resumed)',
+      'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that is halted, or has failed or is inconclusive and was not resumed)',
       text => (text === 'none' ? text : parseVersion(text))
     )
     .option(

@@ -293,7 +293,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     each.versions
       .map(
         ({ version, phase, hasFailed, doubt }) =>
-          `v${version} ${hasFailed ? output.style('red', failureWords[phase] ?? 'failed to start') : stateText(phase, output)}${doubt === undefined ? '' : ' (in doubt)'}`
+          `v${version} ${hasFailed ? output.style('red', failureWords[phase] ?? 'failed to start') : stateText(phase, output)}${doubt === undefined ? '' : ' (inconclusive)'}`
       )
       .join(', '),
     reachability(each, output),

@@ -172,7 +172,7 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   )
 }
 
-/** Returns the explanation of the peer at which the version has failed or is in doubt, with the output that it shares. */
+/** Returns the explanation of the peer at which the version has failed or is inconclusive, with the output that it shares. */
 function askFailedPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
   // The failure must be reported even if this question fails.
   return withPeer(options, io, client => client.why(peer)).catch(() => undefined)

@@ -22,7 +22,7 @@ import { reasonCodeOf, type Words } from '../reason.js'
  *
  * - `time`: a specific time has not come yet.
  * - `peers`: other peers must act first.
- * - `failures`: the version has failed at other peers, or is in doubt there.
+ * - `failures`: the version has failed at other peers, or is inconclusive there.
  * - `load`: this peer is too busy.
  * - `approval`: the operator has not approved the version.
  * - `condition`: any other reason.
@@ -59,11 +59,11 @@ const progressSchema = z.object({
   phase: z.enum(phases),
   /** Set if the version has failed, although its phase does not say so: the peer still runs it, or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
-  /** Set if a replay has caught the version before its switch. That counts as a trial in doubt. */
+  /** Set if a replay has caught the version before its switch. That counts as an inconclusive trial. */
   isCaught: z.literal(true).optional(),
-  /** For a failure or a doubt: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
+  /** For a failure or an inconclusive result: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
-  /** For a failure or a doubt: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
+  /** For a failure or an inconclusive result: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
   isExcused: z.literal(true).optional()
 })
 
@@ -82,7 +82,7 @@ const pendingSchema = progressSchema.extend({
   isUnrehearsed: z.literal(true).optional(),
   /** The kind of the wait, if it needs a person; see `ProblemCode`. */
   needs: z.string().max(40).optional(),
-  /** The evidence, if the rehearsal or the trial is in doubt. */
+  /** The evidence, if the rehearsal or the trial is inconclusive. */
   doubt: z.string().max(300).optional(),
   /** The machine-readable reason why the upgrade is delayed. */
   wait: waitSchema.optional()
@@ -213,7 +213,7 @@ export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'ph
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
 }
 
-/** Whether a peer reports a failure or a trial in doubt. Both can pause a roll-out, until a resume excuses them. */
+/** Whether a peer reports a failure or an inconclusive trial. Both can pause a roll-out, until a resume excuses them. */
 export function reportsTrouble(
   progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed' | 'isCaught'> & { doubt?: unknown }
 ): boolean {

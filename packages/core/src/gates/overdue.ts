@@ -4,7 +4,7 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import { firstClosed } from './all-gates.js'
 import { isPaused } from './pause.js'
 import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
-import { doubtOf } from '../hosting/in-doubt.js'
+import { whyInconclusive } from '../hosting/why-inconclusive.js'
 import { wholeWords } from '../reason.js'
 import { isAhead, termsOf } from '../state/terms.js'
 
@@ -55,13 +55,13 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
     return {
       version,
       atMs,
-      then: 'nothing changes: the deadline ends no pause after a failure or a doubt',
+      then: 'nothing changes: the deadline ends no pause after a failure or an inconclusive result',
       needsApproval: false
     }
   if (
     lacksApproval(state, progress, schedule) ||
     !downtimeGate(state, progress).open ||
-    doubtOf(progress) !== undefined
+    whyInconclusive(progress) !== undefined
   )
     return {
       version,

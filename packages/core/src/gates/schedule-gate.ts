@@ -28,7 +28,7 @@ import { traitsOf } from '../traits.js'
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
  * version, and the strategy must allow the upgrade. Those two checks are skipped once the operator forces the upgrade (`goNow`) or the
- * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures or doubts.
+ * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures or inconclusive results.
  */
 export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = termsOf(state, progress)?.schedule

@@ -22,7 +22,7 @@ export type WaveOrder = ReadonlyArray<
  * - `late`: the others pass the peer over, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inDoubt`: the peer is live, its trial is in doubt or its replay has caught the version, and no peer has passed with real calls.
+ * - `inconclusive`: the peer is live, its trial is inconclusive or its replay has caught the version, and no peer has passed with real calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */
@@ -32,7 +32,7 @@ export type WaveStatus =
   | 'gone'
   | 'trying'
   | 'stuck'
-  | 'inDoubt'
+  | 'inconclusive'
   | 'passed'
   | 'failing'
   | 'failed'
@@ -130,7 +130,7 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
 /**
  * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
  * only while the current wave has room. The roll-out pauses if failures keep the next wave from ever starting, or if a
- * peer of an earlier wave is in doubt.
+ * peer of an earlier wave is inconclusive.
  *
  * @param self `isPunctual` says that no peer can have passed it over. It then ignores what the peers behind it claim
  */
@@ -160,7 +160,7 @@ export function waitForWave(
           waves.findIndex(wave => wave.includes(own))
         )
         .flat()
-        .filter(isInDoubt)
+        .filter(isInconclusive)
     ),
     ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
   ].filter(each => each !== undefined)
@@ -236,13 +236,13 @@ function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): W
   return waitFor('peers', `wave ${current.index + 1} waits for`, left)
 }
 
-/** Returns the pause that these peers cause, if there are any. A failure is named before a doubt. */
+/** Returns the pause that these peers cause, if there are any. A failure is named before an inconclusive result. */
 function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
   const failed = peers.filter(hasFailed)
   if (failed.length > 0) return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
   return peers.length === 0
     ? undefined
-    : waitFor('failures', 'the roll-out is paused, because the version is in doubt at', peers)
+    : waitFor('failures', 'the roll-out is paused, because the version is inconclusive at', peers)
 }
 
 type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
@@ -261,8 +261,8 @@ function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
 /** Waves overlap, because only 80 % must have passed. So `rolling` also counts the peers that are busy, or that go before this one. */
 function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly WavePeer[]): WaveWait | undefined {
   const busy = busyAmong(line.filter(each => isLimitedBy(limit, each)))
-  const doubts = busy.filter(isInDoubt)
-  if (doubts.length >= limit.maxUnavailable) return pauseFor(doubts)
+  const inconclusive = busy.filter(isInconclusive)
+  if (inconclusive.length >= limit.maxUnavailable) return pauseFor(inconclusive)
   const room = Math.max(0, limit.maxUnavailable - busy.length)
   const next = ahead.filter(each => each.status === 'waiting' && isLimitedBy(limit, each)).slice(0, room)
   if (next.length < room) return undefined
@@ -273,7 +273,7 @@ function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
   const areManyStuck = peers.filter(each => each.status === 'stuck').length >= stuckShare * peers.length
   return peers.filter(
     ({ status }) =>
-      status === 'trying' || status === 'inDoubt' || status === 'failing' || (status === 'stuck' && areManyStuck)
+      status === 'trying' || status === 'inconclusive' || status === 'failing' || (status === 'stuck' && areManyStuck)
   )
 }
 
@@ -293,12 +293,12 @@ function hasPassed({ status }: WavePeer): boolean {
   return status === 'passed'
 }
 
-function isInDoubt({ status }: WavePeer): boolean {
-  return status === 'inDoubt'
+function isInconclusive({ status }: WavePeer): boolean {
+  return status === 'inconclusive'
 }
 
 function isInTrouble(peer: WavePeer): boolean {
-  return hasFailed(peer) || isInDoubt(peer)
+  return hasFailed(peer) || isInconclusive(peer)
 }
 
 function hasFailed({ status }: WavePeer): boolean {

@@ -12,7 +12,7 @@ import {
   type FailedCall,
   type FailedOutgoingCall
 } from './error-rate.js'
-import type { AnswerFigures, TrialDoubt } from './doubt.js'
+import type { AnswerFigures, InconclusiveTrial } from './inconclusive.js'
 import { inSentence, wholeWords, withProcess, type Reason, type Words } from '../reason.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
@@ -62,13 +62,13 @@ export interface TrialWatch extends HealthSignals {
   unreadable: Reason | undefined
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
   round: number
-  /** The answers of the last version that was not in doubt. */
+  /** The answers of the last version that was not inconclusive. */
   answersBefore: AnswerFigures | undefined
-  doubt: TrialDoubt | undefined
-  /** How long the trial has been in doubt in total, up to the monotonic time `doubtCountedMonoMs`. */
+  doubt: InconclusiveTrial | undefined
+  /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
   doubtedMs: number
-  doubtCountedMonoMs: number
-  /** Whether the trial has once met every condition but for a doubt. It can then no longer time out. */
+  countedMonoMs: number
+  /** Whether the trial has once met every condition but for an inconclusive result. It can then no longer time out. */
   wasInTime: boolean
   /** Set while the peer finds out whether a database explains a failure, and while it waits for that database. */
   outage?: Outage | undefined
@@ -114,7 +114,7 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
     answersBefore: undefined,
     doubt: undefined,
     doubtedMs: 0,
-    doubtCountedMonoMs: monoMs,
+    countedMonoMs: monoMs,
     wasInTime: false
   }
 }

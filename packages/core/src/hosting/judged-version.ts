@@ -16,7 +16,7 @@ export function afterCommitOf(state: Readonly<PeerState>): AfterCommit | undefin
 
 /**
  * Returns the version and the round that a `health` fact about the running code must name. Undefined if the peer needs no such facts now.
- * The caller counts from zero whenever the version or the round changes. `failingRoute` is the route of a doubt, which outlasts a restart.
+ * The caller counts from zero whenever the version or the round changes. `failingRoute` is the route of an inconclusive result, which outlasts a restart.
  */
 export function judgedVersionOf(
   state: Readonly<PeerState>

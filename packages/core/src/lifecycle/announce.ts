@@ -22,7 +22,7 @@ import { servedRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
-import { doubtOf, isCaught } from '../hosting/in-doubt.js'
+import { whyInconclusive, isCaught } from '../hosting/why-inconclusive.js'
 import { lastDifferencesOf } from '../state/replays.js'
 import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { isDownWithOld } from '../hosting/supervise.js'
@@ -200,7 +200,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
       .slice(0, versionsMax)
       .map(progress => {
         const { version, phase, reason, cause, wait, trial } = progress
-        const doubt = doubtOf(progress)
+        const doubt = whyInconclusive(progress)
         const hasFailed = trial?.failure !== undefined || isDownWithOld(state, version) || undefined
         const text =
           (isDownWithOld(state, version) ? cause : undefined) ??

@@ -98,7 +98,7 @@ export function memberChecked({ state: { slots }, now: { monoMs } }: Turn, id: n
 }
 
 /** Forgets a passed check. The member then counts as down, and checks its program again, even in an idle group. */
-export function doubtLastCheck({ state: { slots } }: Turn): void {
+export function distrustLastCheck({ state: { slots } }: Turn): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }
 

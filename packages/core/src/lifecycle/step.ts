@@ -2,7 +2,7 @@ import { invariant } from '../errors.js'
 import { talliesOf } from '../gates/count.js'
 import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.js'
 import { announce } from './announce.js'
-import { doubtLastCheck, driveSlots, memberChecked } from './drive-slots.js'
+import { distrustLastCheck, driveSlots, memberChecked } from './drive-slots.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
@@ -227,7 +227,7 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'configChanged':
       return configChanged(turn)
     case 'programUnready':
-      return doubtLastCheck(turn)
+      return distrustLastCheck(turn)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return

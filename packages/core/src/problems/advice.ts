@@ -57,7 +57,7 @@ interface Row {
 }
 
 const isBlocked = (it: Case) => `${it.name} is blocked at this peer: ${it.why}`
-const isInDoubt = (it: Case) => `${it.name} is in doubt: ${it.why}`
+const isInconclusive = (it: Case) => `${it.name} is inconclusive: ${it.why}`
 const keepsCrashing = (it: Case) => `${it.name} is ${phaseWords(it.phase ?? 'committed')}, and ${it.why}`
 const isNotRolledBack = (it: Case) => `${it.name} cannot be rolled back here: ${it.why}`
 const hasFailedAt = (it: Case) =>
@@ -83,7 +83,7 @@ const waits = {
       [it.phase !== 'trial' && it.approve('% passes the pause at this peer')]
     ],
     forAuthors: it => [[it.supersede(), it.resume()]],
-    effects: { approve: 'This peer upgrades, although the version has failed or is in doubt at other peers.' }
+    effects: { approve: 'This peer upgrades, although the version has failed or is inconclusive at other peers.' }
   },
   documents: { says: isBlocked, remedy: () => [['connect the peer to a member that has the newest trust documents']] },
   contact: { remedy: it => [['connect the peer to another member', it.approve('run %')]] },
@@ -138,9 +138,9 @@ const waits = {
   unknown: { remedy: () => [[run('run % for the remedy', 'status')]] }
 } satisfies Record<string, Row>
 
-const doubts = {
+const inconclusive = {
   caught: {
-    says: isInDoubt,
+    says: isInconclusive,
     remedy: it => [
       [
         it.repair('a repair replaces it'),
@@ -155,8 +155,8 @@ const doubts = {
     ],
     effects: { approve: 'This peer upgrades, although the replay has caught the version.' }
   },
-  rehearsalDoubt: {
-    says: isInDoubt,
+  inconclusiveRehearsal: {
+    says: isInconclusive,
     remedy: it => [
       [
         run(`remove the cause and run %${it.accepts ? '' : ' at that peer'}`, 'peer rehearse'),
@@ -165,8 +165,8 @@ const doubts = {
     ],
     effects: { approve: 'This peer stops the service, although it may not start again.' }
   },
-  trialDoubt: {
-    says: isInDoubt,
+  inconclusiveTrial: {
+    says: isInconclusive,
     remedy: it => [decide(it)],
     forAuthors: it => [fix(it), [it.approve('if the version is sound, run % there')]],
     effects: keeps
@@ -175,7 +175,7 @@ const doubts = {
 
 const table = {
   ...waits,
-  ...doubts,
+  ...inconclusive,
 
   // The version has failed at this peer. Other peers see each of these as `failed`.
   failed: {
@@ -243,8 +243,8 @@ const table = {
   failedElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.repair()) },
   // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
   failsCallsElsewhere: { says: hasFailedAt, remedy: it => endPause(it, it.supersede()) },
-  doubtElsewhere: {
-    says: it => `${it.name} is in doubt at ${namePeers(it.peers ?? [])}, so later waves wait: ${it.why}`,
+  inconclusiveElsewhere: {
+    says: it => `${it.name} is inconclusive at ${namePeers(it.peers ?? [])}, so later waves wait: ${it.why}`,
     remedy: it => endPause(it, it.repair())
   },
   blockedElsewhere: {
@@ -276,9 +276,9 @@ export function isWait(code: string): code is keyof typeof waits {
   return Object.hasOwn(waits, code)
 }
 
-/** Whether a code names a kind of doubt. */
-export function isDoubt(code: string): boolean {
-  return Object.hasOwn(doubts, code)
+/** Whether a code names a kind of inconclusive result. */
+export function isInconclusiveCode(code: string): boolean {
+  return Object.hasOwn(inconclusive, code)
 }
 
 /** Returns the row of a problem. */
@@ -313,7 +313,7 @@ export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolea
     running < version
       ? it.supersede(`${toSkip}, release again with %`)
       : it.supersede(`${toSkip}, release again with %, if your code reads the data of that version`, { reads: running })
-  const goOn = isDoubt(problem.code)
+  const goOn = isInconclusiveCode(problem.code)
     ? it.approve('if the version is sound, run % there')
     : problem.code === 'halted'
       ? it.resume('if the version is sound, run %')
@@ -323,7 +323,7 @@ export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolea
 
 /** Describes a problem that a peer has announced, in a sentence without a full stop. */
 export function wordsThere({ code, version, cause = 'no cause is known' }: Problem, peer: string): string {
-  const verb = isWait(code) ? 'waits' : isDoubt(code) ? 'is in doubt' : 'failed'
+  const verb = isWait(code) ? 'waits' : isInconclusiveCode(code) ? 'is inconclusive' : 'failed'
   return `Version ${version} ${verb} at peer ${shortPeer(peer)}: ${toClause(wholeWords(cause))}`
 }
 

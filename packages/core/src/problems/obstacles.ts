@@ -1,7 +1,7 @@
 // A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
 // approve a version before its download, its wave or its window.
 
-import { isCaught, doubtOf } from '../hosting/in-doubt.js'
+import { isCaught, whyInconclusive } from '../hosting/why-inconclusive.js'
 import { badVerdictOf } from '../hosting/judged-version.js'
 import { pendingUpdates } from '../hosting/releases.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
@@ -19,7 +19,7 @@ import { stepPlanOf } from '../state/step-record.js'
 import { toClause } from '../words.js'
 import { adviceOn, kindOf, type Problem } from './advice.js'
 import { isRevertHalt } from '../old-texts.js'
-import { announcedProblems, doubtCode } from './problems.js'
+import { announcedProblems, inconclusiveCode } from './problems.js'
 import type { OperatorOrder } from './remedies.js'
 
 type State = Readonly<PeerState>
@@ -36,14 +36,17 @@ export function adviceHere(state: State, problem: Problem): ReturnType<typeof ad
   })
 }
 
-/** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not in doubt. */
-export function doubtWords(state: State, progress: VersionProgress): Words | undefined {
-  const evidence = doubtOf(progress)
+/** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not inconclusive. */
+export function inconclusiveWords(state: State, progress: VersionProgress): Words | undefined {
+  const evidence = whyInconclusive(progress)
   if (evidence === undefined) return undefined
-  const { next } = adviceHere(state, { code: doubtCode(progress, isCaught(progress)), version: progress.version })
+  const { next } = adviceHere(state, {
+    code: inconclusiveCode(progress, isCaught(progress)),
+    version: progress.version
+  })
   return inSentence(
     evidence,
-    clause => `in doubt: ${clause}; ${next.charAt(0).toLowerCase()}${toClause(next.slice(1))}`
+    clause => `inconclusive: ${clause}; ${next.charAt(0).toLowerCase()}${toClause(next.slice(1))}`
   )
 }
 

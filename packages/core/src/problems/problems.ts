@@ -10,7 +10,7 @@ import { cannotTakeTurn, contactGate, downtimeGate, policyGate, settledGate } fr
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import { hasErrorsWithoutVerdict } from '../health/judge.js'
 import { isRollbackRefused, nextVersion } from '../hosting/goal.js'
-import { doubtOf, isCaught } from '../hosting/in-doubt.js'
+import { whyInconclusive, isCaught } from '../hosting/why-inconclusive.js'
 import { badVerdictOf } from '../hosting/judged-version.js'
 import { bundlesToRun, refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
@@ -52,12 +52,13 @@ export function announcedNeed(state: PeerState, progress: VersionProgress, now: 
   return waitsOf(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
 }
 
-/** Reads the problems of a version from a peer's announcement. A failure comes before a doubt, and a doubt before a wait. */
+/** Reads the problems of a version from a peer's announcement. A failure comes before an inconclusive result, and an inconclusive result before a wait. */
 export function announcedProblems(announced: Omit<Announcement['versions'][number], 'chainId' | 'wait'>): Problem[] {
   const { version, phase, reason, doubt, needs } = announced
   const problems: Problem[] = []
   if (reportsFailure(announced)) problems.push({ code: 'failed', version, cause: reason ?? phaseWords(phase) })
-  if (doubt !== undefined) problems.push({ code: doubtCode(announced, announced.isCaught), version, cause: doubt })
+  if (doubt !== undefined)
+    problems.push({ code: inconclusiveCode(announced, announced.isCaught), version, cause: doubt })
   if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, cause: reason })
   return problems
 }
@@ -72,16 +73,16 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (keptOutReason(state, each.version) !== undefined || each.isBuildSlow) return true
     const wait = machineWait(state, each, now)
     if (wait !== undefined && kindOf({ ...wait, version }).blocks) return true
-    // A caught version keeps its peer's place, as a trial in doubt does.
-    if (doubtOf(each) !== undefined) return !isCaught(each) || each.version < version
+    // A caught version keeps its peer's place, as an inconclusive trial does.
+    if (whyInconclusive(each) !== undefined) return !isCaught(each) || each.version < version
     // A peer on hold still serves the version, and other peers must wait for that.
     return each.version === version && isReady(each) && cannotTakeTurn(state, each, now)
   })
 }
 
-/** Returns the kind of a version's doubt. */
-export function doubtCode({ phase }: Pick<VersionProgress, 'phase'>, wasCaught = false): ProblemCode {
-  return wasCaught ? 'caught' : phase === 'trial' ? 'trialDoubt' : 'rehearsalDoubt'
+/** Returns the kind of a version's inconclusive result. */
+export function inconclusiveCode({ phase }: Pick<VersionProgress, 'phase'>, wasCaught = false): ProblemCode {
+  return wasCaught ? 'caught' : phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
 }
 
 function isReady({ phase }: VersionProgress): boolean {
@@ -105,10 +106,10 @@ function troubleOf(state: PeerState, progress: VersionProgress): Found {
     return { code: endsByItself ? 'rollbackFailed' : 'rollbackGivenUp', cause: reason ?? cause, endsByItself }
   }
   if (phase === 'trial' && trial?.failure !== undefined) return { code: 'trialFailed', cause: trial.failure }
-  const doubt = doubtOf(progress)
+  const doubt = whyInconclusive(progress)
   // No answer of the operator would let a halted version go on.
   if (doubt === undefined || (phase !== 'trial' && haltOrForkOf(state, version) !== undefined)) return undefined
-  return { code: doubtCode(progress, isCaught(progress)), cause: doubt }
+  return { code: inconclusiveCode(progress, isCaught(progress)), cause: doubt }
 }
 
 function leftOutOf({ running }: PeerState, { version, leftOut }: VersionProgress): Found {

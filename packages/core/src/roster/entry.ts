@@ -13,7 +13,7 @@ export interface RosterEntry {
   /** Since when the peer has been silent: stopped, dead or cut off. Undefined while it is live, however old its announcement is. */
   readonly silentMonoMs?: number | undefined
   readonly admission: Admission
-  /** Maps each version that failed or is in doubt at the other peer to the monotonic time at which this peer first learned of that (§1). */
+  /** Maps each version that failed or is inconclusive at the other peer to the monotonic time at which this peer first learned of that (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
   /** The peer's cached position in the most recently evaluated roll-out. The cache avoids computing a hash for each announcement. */
   placed?: Placed | undefined

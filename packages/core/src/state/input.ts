@@ -11,7 +11,7 @@ import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedCall, FailedOutgoingCall } from '../health/error-rate.js'
 import type { ProbeOutcome } from '../health/probes.js'
 import type { Now } from '../now.js'
-import type { AnswerFigures } from '../health/doubt.js'
+import type { AnswerFigures } from '../health/inconclusive.js'
 import type { Launch } from './update.js'
 import type { Reason } from '../reason.js'
 

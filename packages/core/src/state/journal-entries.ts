@@ -3,7 +3,7 @@ import type { PastFailure, Phase } from '../phase.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyOverrides } from '../config.js'
 import type { Lineage } from '../version-log/version-log.js'
-import type { AnswerFigures, RehearsalDoubt, TrialDoubt } from '../health/doubt.js'
+import type { AnswerFigures, InconclusiveRehearsal, InconclusiveTrial } from '../health/inconclusive.js'
 import type { UpdateRecord } from './update.js'
 import type { StoredReason } from '../reason.js'
 
@@ -17,7 +17,7 @@ export type JournalEntry =
   /** The object now has a stored state. If the state directory is empty later, the state was lost. */
   | { readonly type: 'began' }
   /** The new value of `PeerState.isolationCauses`. */
-  | { readonly type: 'isolation'; readonly causes?: RehearsalDoubt }
+  | { readonly type: 'isolation'; readonly causes?: InconclusiveRehearsal }
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
   /**
@@ -74,8 +74,8 @@ export type JournalEntry =
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
-      /** The fields of `TrialWatch` about doubt. `false` ends a doubt. */
-      readonly doubt?: TrialDoubt | false
+      /** The fields of `TrialWatch` about an inconclusive trial. `false` ends an inconclusive result. */
+      readonly doubt?: InconclusiveTrial | false
       readonly answersBefore?: AnswerFigures
       readonly doubtedMs?: number
       readonly wasInTime?: true
@@ -136,7 +136,7 @@ export type JournalEntry =
  * - `consent`: answers the rule `ask`, and a `manual` schedule. The first `approve` at a peer that asks means only this.
  * - `goNow`: upgrades without waiting for the schedule.
  * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
- * - `passDoubt`: upgrades although the rehearsal is in doubt. An `approve` during that doubt implies this.
+ * - `passDoubt`: upgrades although the rehearsal is inconclusive. An `approve` during that inconclusive result implies this.
  * - `hold`: prevents the upgrade even after the deadline, ends its switch, and prevents its commit.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `rollBack`: ends a trial with a rollback. It implies `hold`, which gets its own journal entry.

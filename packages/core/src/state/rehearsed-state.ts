@@ -1,5 +1,5 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
-import type { RehearsalDoubt } from '../health/doubt.js'
+import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import type { Replay } from '../health/replay.js'
 
 /** The result of running a transform on a copy of the state. */
@@ -24,7 +24,7 @@ export interface RehearsedState {
   /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
   readonly skipped?: string
   /** Set if the new program did not come up; `skipped` has the evidence. The core decides whether the upgrade may go on. */
-  readonly doubt?: RehearsalDoubt
+  readonly doubt?: InconclusiveRehearsal
   readonly roundTrip?: RoundTrip
   /** Absent if the core has not asked for a replay, or if the rehearsal was skipped. */
   readonly replay?: Replay

@@ -65,8 +65,8 @@ export interface PeerFacts extends CommonFacts {
   readonly overstays: boolean
   /** Set if the peer cannot upgrade for a reason of its own, such as a hold, a full disk or a failed rehearsal. */
   readonly isBlocked?: true
-  /** Set if the peer's trial is in doubt, and no peer of its class has passed with real calls. */
-  readonly isInDoubt?: true
+  /** Set if the peer's trial is inconclusive, and no peer of its class has passed with real calls. */
+  readonly isInconclusive?: true
   /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
   readonly pausedBy?: string
 }

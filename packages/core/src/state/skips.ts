@@ -76,6 +76,6 @@ function awaitsOperator(
   isUnfit: boolean
 ): boolean {
   const scope = serviceLocalStopOf(state, version)?.scope
-  const isInDoubt = (caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt) !== undefined
-  return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInDoubt))
+  const isInconclusive = (caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt) !== undefined
+  return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

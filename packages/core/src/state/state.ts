@@ -11,7 +11,7 @@ import type { PastFailure, Phase } from '../phase.js'
 import type { SettledState } from './program-check.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
-import type { RehearsalDoubt } from '../health/doubt.js'
+import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import type { Launch, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
 import type { Reason, Words } from '../reason.js'
 import type { Approval } from './approval.js'
@@ -106,8 +106,8 @@ export interface PeerState {
   walk: Walk | undefined
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
-  /** The doubt that the isolation alone raises at this peer: the program failed a rehearsal in this way, and then started for real. */
-  isolationCauses: RehearsalDoubt | undefined
+  /** The inconclusive result that the isolation alone causes at this peer: the program failed a rehearsal in this way, and then started for real. */
+  isolationCauses: InconclusiveRehearsal | undefined
   /** The last version that was committed with too few calls for a verdict (§15); see `afterCommitOf`. */
   afterCommit: AfterCommit | undefined
   /** The newest committed version that has passed here with real calls. */
@@ -301,12 +301,12 @@ export interface Waited {
 /** The rehearsal of a transform on a copy of the real state (R13). */
 export interface StateRehearsal {
   effect: number | undefined
-  /** How many times in a row the rehearsal could not run or was in doubt. `cause` is why it last could not run. */
+  /** How many times in a row the rehearsal could not run or was inconclusive. `cause` is why it last could not run. */
   attempt: number
   retryMonoMs: number
   cause: Reason | undefined
   passed: RehearsedState | undefined
-  /** The evidence, while the rehearsal is in doubt. After a restart, the peer rehearses again. */
+  /** The evidence, while the rehearsal is inconclusive. After a restart, the peer rehearses again. */
   doubt: Reason | undefined
 }
 

@@ -1,4 +1,4 @@
-import type { AnswerFigures } from '../health/doubt.js'
+import type { AnswerFigures } from '../health/inconclusive.js'
 import type { CallFigures } from '../health/error-rate.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'

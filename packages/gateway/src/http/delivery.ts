@@ -159,7 +159,7 @@ export function countPiped(
   // The name may reach other peers in a failure report, so it leaves out the request's path.
   const method = target.method?.name ?? head.verb
   const call = { revision: target.revision, method, caller, route: routeOf(init, exchange, target) }
-  // A program may refuse all of the peer's own checks, which must not put a trial in doubt.
+  // A program may refuse all of the peer's own checks, which must not make a trial inconclusive.
   const window = exchange.isOwnCheck ? undefined : health.windowOf(call)
   const sentMs = now()
   return {

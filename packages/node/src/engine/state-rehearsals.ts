@@ -1,7 +1,7 @@
 import {
   haltOrForkOf,
   defined,
-  doubtWords,
+  inconclusiveWords,
   InstarError,
   reasonOfError,
   nextVersion,
@@ -141,7 +141,7 @@ export async function rehearseForOperator(
   if (!result.ok) throw result.error
   await engine.kept()
   const progress = engine.state.versions.get(version)
-  const doubt = progress && doubtWords(engine.state, progress)
+  const doubt = progress && inconclusiveWords(engine.state, progress)
   if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${wholeWords(doubt)}.`)
   return { version, ...result.report }
 }

@@ -26,7 +26,7 @@ import { parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import {
   admittedPeersOf,
   badVersionsOf,
-  doubtAt,
+  whyInconclusiveAt,
   haltOf,
   isWithoutUpgrade,
   livePeersOf,
@@ -165,7 +165,7 @@ export function repairQuestions(log: VersionLog, status: PeerStatus): Question[]
       (isResumed || (behind.length < peers.length && troubled.length === behind.length))
     )
       continue
-    const goOn = peers.some(each => doubtAt(each, version) === cause) ? 'peer approve' : 'resume'
+    const goOn = peers.some(each => whyInconclusiveAt(each, version) === cause) ? 'peer approve' : 'resume'
     const text = `${cause}. Version ${next} would wait behind it. Does your code replace version ${version}? If not, first finish its roll-out with instar ${goOn} ${version}.`
     return [{ text, answer: { supersedes: version } }]
   }

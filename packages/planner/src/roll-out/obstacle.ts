@@ -13,7 +13,7 @@ import {
   type VersionLog,
   adviceOn,
   adviceOnSkip,
-  isDoubt,
+  isInconclusiveCode,
   isWait,
   wordsThere,
   type Problem,
@@ -37,7 +37,7 @@ import { canSkip } from './predictions.js'
 /** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
 export interface Obstacle {
   readonly peer?: string
-  /** Set if a version has failed or is in doubt at that peer. */
+  /** Set if a version has failed or is inconclusive at that peer. */
   readonly trouble?: Problem
   readonly error: string
   readonly next: string
@@ -95,7 +95,7 @@ export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | unde
   return others.length === 0 ? first : { ...first, patience: longPatience }
 }
 
-/** Whether a peer takes a step that ends by itself. A trial that has failed, is in doubt or needs a person may last for ever. */
+/** Whether a peer takes a step that ends by itself. A trial that has failed, is inconclusive or needs a person may last for ever. */
 function isBusy({ versions }: PeerProgress): boolean {
   return versions
     .filter(
@@ -154,8 +154,8 @@ function toObstacle(log: VersionLog, at: PeerProgress, problem: Problem, error?:
 
 function mayEndSoon({ versions, running }: PeerProgress, { code, version }: Problem): boolean {
   const { hasFailed = false, isExcused = false } = versions.find(each => each.version === version) ?? {}
-  // A trial can recover, for example when its caches are warm. A resume that is on its way ends the doubt of a replay.
-  if (isDoubt(code)) return code === 'trialDoubt' || (code === 'caught' && isExcused)
+  // A trial can recover, for example when its caches are warm. A resume that is on its way ends the inconclusive result of a replay.
+  if (isInconclusiveCode(code)) return code === 'inconclusiveTrial' || (code === 'caught' && isExcused)
   // A peer whose old version does not start either keeps trying, because a server may be down.
   return (code === 'failed' && hasFailed && running < version) || versions.some(each => each.phase === 'rollingBack')
 }

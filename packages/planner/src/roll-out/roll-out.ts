@@ -11,7 +11,7 @@ import {
   upgradePathOf,
   type VersionLog,
   announcedProblems,
-  isDoubt,
+  isInconclusiveCode,
   isRevertHalt,
   wordsThere,
   type Problem
@@ -95,9 +95,9 @@ export function failureAt(at: PeerProgress, version: number): string | undefined
   return failure && wordsThere(failure, at.peer)
 }
 
-/** Describes why a version is in doubt at a peer, or returns undefined. */
-export function doubtAt(at: PeerProgress, version: number): string | undefined {
-  const doubt = problemsAt(at, version).find(each => isDoubt(each.code))
+/** Describes why a version is inconclusive at a peer, or returns undefined. */
+export function whyInconclusiveAt(at: PeerProgress, version: number): string | undefined {
+  const doubt = problemsAt(at, version).find(each => isInconclusiveCode(each.code))
   return doubt && wordsThere(doubt, at.peer)
 }
 
@@ -129,17 +129,17 @@ export function isReverted({ trust }: PeerStatus, version: number): boolean {
   return trust.halts.some(each => each.version === version && isRevertHalt(each))
 }
 
-/** Describes how a version has failed or is in doubt at a peer, or returns undefined. */
+/** Describes how a version has failed or is inconclusive at a peer, or returns undefined. */
 export function troubleAt(peer: PeerProgress, version: number): string | undefined {
-  return failureAt(peer, version) ?? doubtAt(peer, version)
+  return failureAt(peer, version) ?? whyInconclusiveAt(peer, version)
 }
 
-/** A version that is halted, has failed or is in doubt. `cause` is a sentence without a full stop. */
+/** A version that is halted, has failed or is inconclusive. `cause` is a sentence without a full stop. */
 export interface BadVersion {
   readonly version: number
   readonly channel: string
   readonly cause: string
-  /** Whether the authors have resumed the version since each of its failures and doubts. A release then does not supersede it. */
+  /** Whether the authors have resumed the version since each of its failures and inconclusive results. A release then does not supersede it. */
   readonly isResumed: boolean
 }
 
@@ -166,7 +166,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = sta
   return upgradePathOf(log, channel).flatMap(version => {
     if (version < Math.max(2, serviceVersionAt(log, floor)) || updateAt(log, version) !== undefined) return []
     const troubleAmong = (some: readonly PeerProgress[]) =>
-      [failureAt, doubtAt].flatMap(at => some.map(each => at(each, version))).find(Boolean)
+      [failureAt, whyInconclusiveAt].flatMap(at => some.map(each => at(each, version))).find(Boolean)
     const open = haltOf(status, version) ?? troubleAmong(unresumed)
     const cause = open ?? troubleAmong(peers)
     return cause === undefined ? [] : [{ version, channel, cause, isResumed: open === undefined }]

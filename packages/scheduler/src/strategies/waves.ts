@@ -68,7 +68,7 @@ function statusOf(peer: Described, isPatient: boolean): WaveStatus {
   if (standing === 'failed') return peer.isBlocked || peer.phase === 'introduceFailed' ? 'unfit' : 'failed'
   if (peer.hasFailed) return 'failing'
   if (standing === 'committed') return 'passed'
-  if (peer.isInDoubt) return 'inDoubt'
+  if (peer.isInconclusive) return 'inconclusive'
   // A peer that goes silent during its upgrade keeps its place (R18).
   if (standing === 'upgrading') return peer.overstays ? 'stuck' : 'trying'
   if (!peer.reachable) return 'gone'

@@ -21,28 +21,28 @@ import { defined } from '../../primitives/defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
-import type { RehearsalDoubt } from '../../health/doubt.js'
+import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
 import { ensureClass } from './bundles.js'
-import { isCaught } from '../../hosting/in-doubt.js'
+import { isCaught } from '../../hosting/why-inconclusive.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
 import { isWaived } from '../../state/approval.js'
-import { doubtWords } from '../../problems/obstacles.js'
+import { inconclusiveWords } from '../../problems/obstacles.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
-// - If a program does not come up, but may be sound, the rehearsal is in doubt. The peer asks its operator, and retries later.
-// - If the replay of recent reads catches a program, the version counts as a trial in doubt. The peer waits for a person.
+// - If a program does not come up, but may be sound, the rehearsal is inconclusive. The peer asks its operator, and retries later.
+// - If the replay of recent reads catches a program, the version counts as an inconclusive trial. The peer waits for a person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
 
-/** The pauses between rehearsals in doubt. They are long, because each rehearsal copies the data and suspends the program. */
-const doubtRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
+/** The pauses between inconclusive rehearsals. They are long, because each rehearsal copies the data and suspends the program. */
+const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 
 /**
  * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
@@ -50,7 +50,7 @@ const doubtRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
  */
 export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Words | undefined {
   const reason = maybeRehearse(turn, progress)
-  const doubt = doubtWords(turn.state, progress)
+  const doubt = inconclusiveWords(turn.state, progress)
   if (doubt === undefined) return reason
   // No answer of the operator would let a stopped version go on.
   return stopOf(turn.state, progress.version)?.reason ?? inSentence(doubt, clause => `it is ${clause}`)
@@ -196,14 +196,14 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     if (isCaught(progress) && last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true)
       return
     if (doubt !== undefined && doubt !== state.isolationCauses && !isWaived(progress, 'rehearsal')) {
-      const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
+      const retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
       Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
       return
     }
-    // A later attempt that tests nothing does not answer a doubt.
+    // A later attempt that tests nothing leaves the rehearsal inconclusive.
     if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
-      rehearsal.retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
+      rehearsal.retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
       return
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
@@ -235,7 +235,7 @@ export function compareWithRealStart(turn: Turn, { rehearsal }: VersionProgress,
     setIsolationCauses(turn, doubt)
 }
 
-function setIsolationCauses({ state, entries }: Turn, causes: RehearsalDoubt | undefined): void {
+function setIsolationCauses({ state, entries }: Turn, causes: InconclusiveRehearsal | undefined): void {
   if (state.isolationCauses !== causes) entries.push({ type: 'isolation', ...defined({ causes }) })
   state.isolationCauses = causes
 }

@@ -10,7 +10,7 @@ import { recordResume } from './stops.js'
 import { approveTrial, operatorRollback, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { newProgress, type Turn } from '../../state/turn.js'
-import { doubtOf, isCaught } from '../../hosting/in-doubt.js'
+import { whyInconclusive, isCaught } from '../../hosting/why-inconclusive.js'
 import { acceptReplay } from '../../state/replays.js'
 import { installationOf, isAhead } from '../../state/terms.js'
 
@@ -47,11 +47,11 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
 function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
   const { version, phase } = progress
-  // An approval passes only a pause or a doubt that the operator can know of. An earlier approval does not.
+  // An approval passes only a pause or an inconclusive result that the operator can know of. An earlier approval does not.
   const isApproval = word === 'approve' || word === 'goNow'
-  const endsDoubt = isApproval && doubtOf(progress) !== undefined
-  if (endsDoubt && isCaught(progress)) acceptReplay(turn, progress)
-  else if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
+  const isInconclusive = isApproval && whyInconclusive(progress) !== undefined
+  if (isInconclusive && isCaught(progress)) acceptReplay(turn, progress)
+  else if (isInconclusive && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
   const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
@@ -59,7 +59,7 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
   applyOrder(progress, word)
-  if (word === 'approve' || endsDoubt) approveTrial(turn, progress)
+  if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
   if (word === 'rollBack') rollBack(turn, version, operatorRollback)
   if (word !== 'resume' || endsOnlyHold) return
   // During a rollback, the command asks for another attempt at that rollback.

@@ -17,7 +17,7 @@ import {
   serviceHaltOf
 } from '../../state/stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
-import { excuseDoubt } from '../trial/trial-doubt.js'
+import { excuseInconclusive } from '../trial/inconclusive-trial.js'
 import { badVerdictOf } from '../../hosting/judged-version.js'
 import { newProgress, newWaited, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
@@ -150,7 +150,7 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   state.rosterRevision++
   progress.waited = newWaited()
   if (order !== undefined) {
-    excuseDoubt(turn, progress)
+    excuseInconclusive(turn, progress)
     acceptReplay(turn, progress)
   }
   if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)

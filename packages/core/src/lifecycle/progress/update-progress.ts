@@ -13,7 +13,7 @@ import type { Launch, UpdateTask } from '../../state/update.js'
 import { wholeWords, toStoredReason, fromStoredReason, type Reason } from '../../reason.js'
 import { resumeMarksOf } from '../../gates/failures.js'
 import { cannotTakeTurn } from '../../gates/schedule-gate.js'
-import { doubtOf } from '../../hosting/in-doubt.js'
+import { whyInconclusive } from '../../hosting/why-inconclusive.js'
 import { isChangingVersion } from '../../hosting/standing.js'
 import type { Now } from '../../now.js'
 import { approvalWords } from '../../state/approval.js'
@@ -137,7 +137,7 @@ export function announcedUpdates(state: PeerState, now: Now, show: ShowWords): A
         version,
         chainId,
         phase,
-        ...explanationOf(show, reason, doubtOf(progress)),
+        ...explanationOf(show, reason, whyInconclusive(progress)),
         ...defined({ wait, afterResume, isExcused, isBlocked, needs: announcedNeed(state, progress, now) })
       }
     })

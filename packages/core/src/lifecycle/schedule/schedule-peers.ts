@@ -5,7 +5,7 @@ import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../state/schedule-
 import { countInRollOut } from '../../gates/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
-import { doubtsOfOwnClass, failuresOf } from '../../gates/failures.js'
+import { inconclusiveInOwnClass, failuresOf } from '../../gates/failures.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
 import { byId, type RosterQuery } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
@@ -36,8 +36,8 @@ export function schedulePeers(
 
   const members = countInRollOut(state, now, questions.members).get('members')?.toArray() ?? []
   for (const { peer } of firsts) amend(members, peer, facts => ({ ...facts, place: 0 }))
-  for (const peer of doubtsOfOwnClass(state, version, now))
-    amend(members, peer, facts => ({ ...facts, isInDoubt: true }))
+  for (const peer of inconclusiveInOwnClass(state, version, now))
+    amend(members, peer, facts => ({ ...facts, isInconclusive: true }))
   for (const peer of waited.sinceMonoMs.keys()) {
     const ms = waitedMs(waited, peer, now.monoMs)
     if (ms > beginMs)
@@ -111,7 +111,7 @@ function questionsOf(
   const overstays = overstaysIn(state, version)
   const { chainId } = entryOf(log, version)
   const { parameter, isExcused } = failuresOf(state, version)
-  // A resume takes the peers that have failed or are in doubt out of the count, so schedules do not see them.
+  // A resume takes the peers that have failed or are inconclusive out of the count, so schedules do not see them.
   const classOf = (peer: CountedPeer) => (isExcused(peer) ? undefined : rollOutClassAt(log, peer.lineage, version))
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class

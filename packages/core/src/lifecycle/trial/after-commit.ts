@@ -1,4 +1,4 @@
-import { evidenceOf } from '../../health/doubt.js'
+import { evidenceOf } from '../../health/inconclusive.js'
 import { hasPassedCalls, judgeCalls, restartCallCounts, type TrialWatch } from '../../health/judge.js'
 import { afterCommitOf } from '../../hosting/judged-version.js'
 import { trialPolicy } from '../../state/policy.js'

@@ -46,7 +46,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
     lastCrash,
     crashesBefore,
     missedBefore: probe.before === 'missed',
-    // A repair must not pass just because it is no worse than the version in doubt.
+    // A repair must not pass just because it is no worse than the inconclusive version.
     answersBefore: replaced?.doubt && replaced.answersBefore
   }
   const upgrade = upgradeAt(state.log, state.lineage, version)

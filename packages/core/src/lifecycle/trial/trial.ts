@@ -26,10 +26,15 @@ import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.j
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
-import { doubtOf } from '../../hosting/in-doubt.js'
+import { whyInconclusive } from '../../hosting/why-inconclusive.js'
 import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
 import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
-import { countTimeInDoubt, endRouteDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
+import {
+  countInconclusiveTime,
+  acceptFailingRoute,
+  recordAnswers,
+  whyRollbackNeedsPerson
+} from './inconclusive-trial.js'
 import {
   ownWords,
   wholeWords,
@@ -42,13 +47,13 @@ import {
 import { judgingPolicy, termsOf } from '../../state/terms.js'
 import { moveUpdate } from '../progress/update-progress.js'
 import { isWaived } from '../../state/approval.js'
-import { doubtWords } from '../../problems/obstacles.js'
+import { inconclusiveWords } from '../../problems/obstacles.js'
 
 /**
  * Decides the outcome of the current trial (§15).
  *
  * - If the version is unhealthy, the peer rolls back or waits for the operator's decision.
- * - If the trial is in doubt, the peer neither commits nor rolls back.
+ * - If the trial is inconclusive, the peer neither commits nor rolls back.
  * - If the version is healthy, the peer commits it after `stableMs`, provided that the trust and health gates are open (P1). The commit
  *   also waits for enough successful calls, but at most for `idleCommitMs`.
  */
@@ -58,7 +63,7 @@ export function endTrials(turn: Turn): void {
   if (progress?.phase !== 'trial' || progress.trial === undefined || state.lineage === undefined) return
   if (isSwitchingToLater(state)) return
   const { trial } = progress
-  countTimeInDoubt(turn, trial)
+  countInconclusiveTime(turn, trial)
   judgeTrial(turn, progress, trial)
   if (progress.trial !== trial) return
   const missing = missingForCommit(state, progress, trial, now)
@@ -95,7 +100,7 @@ export function judgeTrial(turn: Turn, progress: VersionProgress, watch: TrialWa
   const stableMonoMs = progress.watchedMonoMs + stableMsOf(state, progress)
   if (now.monoMs < stableMonoMs) wakeAtMono(turn, stableMonoMs)
   const missing = missingHere(state, progress, watch, now)
-  if (missing === undefined && doubtOf(progress) !== undefined && !watch.wasInTime) {
+  if (missing === undefined && whyInconclusive(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
     note(turn, progress.version, { wasInTime: true })
   }
@@ -112,7 +117,7 @@ export function missingForCommit(
   watch: TrialWatch,
   now: Now
 ): Words | undefined {
-  const doubt = doubtWords(state, progress)
+  const doubt = inconclusiveWords(state, progress)
   return (
     whyInterrupted(state, progress, watch) ??
     (doubt && inSentence(doubt, clause => `it is ${clause}`)) ??
@@ -363,7 +368,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return judgeAgain(turn, version)
   restartCallCounts(trial)
-  endRouteDoubt(turn, progress)
+  acceptFailingRoute(turn, progress)
   trial.crashes = 0
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs

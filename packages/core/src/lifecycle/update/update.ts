@@ -35,7 +35,7 @@ import { raiseWords } from '../../time-limits.js'
 import { firstClosed } from '../../gates/all-gates.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
-import { doubtOf } from '../../hosting/in-doubt.js'
+import { whyInconclusive } from '../../hosting/why-inconclusive.js'
 import { countStandstill } from '../schedule/standstill.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
 import { judgeTrial, missingForCommit, recordTrialCalls } from '../trial/trial.js'
@@ -231,9 +231,9 @@ function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): vo
   const missing = requestProof(turn, progress) ?? missingForCommit(state, progress, watch, now)
   if (missing === undefined) return maybeStartTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
-  // A trial in doubt or in a paused roll-out waits for a person, but no release may wait for it.
+  // An inconclusive trial or in a paused roll-out waits for a person, but no release may wait for it.
   const isStalled =
-    doubtOf(progress) !== undefined ||
+    whyInconclusive(progress) !== undefined ||
     !healthGate(state, version, now, progress).open ||
     now.monoMs >= progress.watchedMonoMs + stableMs + overtimeMs
   const waiting = isStalled ? versionWaitingFor(state, version) : undefined

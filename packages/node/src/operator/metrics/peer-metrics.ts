@@ -141,9 +141,11 @@ function createReader(
     'instar_service_up',
     '1 if the service answers calls, is ready, and does not keep crashing, otherwise 0.'
   )
-  const paused = gauge('instar_roll_out_paused', 'Always 1. Labels: each version that failures or doubts hold up.', [
-    'version'
-  ])
+  const paused = gauge(
+    'instar_roll_out_paused',
+    'Always 1. Labels: each version that failures or inconclusive results hold up.',
+    ['version']
+  )
 
   function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
     return new Counter({ name, help, labelNames, registers })

@@ -129,7 +129,7 @@ export function overviewOf(knowledge: Knowledge): Overview {
   }
 }
 
-/** Returns the versions whose roll-out is paused because of failures or doubts. */
+/** Returns the versions whose roll-out is paused because of failures or inconclusive results. */
 export function pausedVersions(knowledge: Knowledge): number[] {
   const members = membersOf(knowledge)
   const { state, status } = knowledge
@@ -265,22 +265,25 @@ function outcomeOf(
     announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
   if (failed.length > 0 && rows.some(waitsForFailures))
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
-  const doubts = rows.filter(
+  const inconclusive = rows.filter(
     each =>
       each.state !== 'failed' && each.announced.versions.some(one => one.version === version && reportsTrouble(one))
   )
   const waiting = rows.filter(each => each.state === 'waiting')
   // Peers that have all caught the version do not wait for each other.
-  const areAllCaught = waiting.length > 0 && waiting.every(each => doubts.includes(each))
-  if (areAllCaught || (doubts.length > 0 && waiting.some(waitsForFailures)))
-    return { outcome: 'paused', summary: `${name} is in doubt at ${namesOf(doubts)}, so its roll-out is paused.` }
+  const areAllCaught = waiting.length > 0 && waiting.every(each => inconclusive.includes(each))
+  if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))
+    return {
+      outcome: 'paused',
+      summary: `${name} is inconclusive at ${namesOf(inconclusive)}, so its roll-out is paused.`
+    }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   const asking = rows.filter(each => each.announced.asks && each.waitsFor === awaited.approval)
   const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${namesOf(asking)}`
   const undecided = rows.filter(({ announced }) =>
     announced.versions.some(each => each.version === version && each.doubt !== undefined)
   )
-  const standing = undecided.length === 0 ? 'rolling out' : `in doubt at ${namesOf(undecided)}`
+  const standing = undecided.length === 0 ? 'rolling out' : `inconclusive at ${namesOf(undecided)}`
   if (!isOver)
     return {
       outcome: 'underWay',

@@ -1,4 +1,4 @@
-import { rehearsalDoubts, type Json } from '@instar/core'
+import { inconclusiveRehearsals, type Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
 import { replaySchema } from './replay.js'
@@ -51,7 +51,7 @@ export const rehearsalSchema = z.object({
     })
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
-  doubt: z.enum(rehearsalDoubts).optional().describe('Set if the new program did not come up in isolation.'),
+  doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
   skipped: z
     .string()
     .optional()

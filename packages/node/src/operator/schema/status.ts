@@ -1,4 +1,4 @@
-import { phases, rehearsalDoubts } from '@instar/core'
+import { phases, inconclusiveRehearsals } from '@instar/core'
 import { trialReportSchema } from './trial.js'
 import { programLimitsSchema } from './program-limits.js'
 import { replaySchema } from './replay.js'
@@ -52,7 +52,7 @@ const trustStatusSchema = z.object({
 const doubt = z
   .string()
   .optional()
-  .describe('The evidence, if the rehearsal or trial is in doubt and the peer asks its operator.')
+  .describe('The evidence, if the rehearsal or trial is inconclusive and the peer asks its operator.')
 
 /** What a peer announces about a version, besides its phase and its reason. */
 const marks = {
@@ -61,7 +61,10 @@ const marks = {
     .optional()
     .describe('Set if the version has failed, but the peer keeps running or trying it.'),
   isCaught: z.literal(true).optional().describe('Set if a replay has caught the version before its switch.'),
-  isExcused: z.literal(true).optional().describe('Set if a signed resume covers the failure or the doubt.'),
+  isExcused: z
+    .literal(true)
+    .optional()
+    .describe('Set if a signed resume covers the failure or the inconclusive result.'),
   isUnrehearsed: z.literal(true).optional().describe('Set if the peer has skipped the rehearsal.'),
   needs: z.string().optional().describe('The kind of the wait, such as `config`, if it does not end without a person.')
 }
@@ -108,7 +111,7 @@ const versionStatusSchema = z.object({
       files: count,
       bytesBefore: count,
       bytesAfter: count,
-      doubt: z.enum(rehearsalDoubts).optional().describe('Set if the new program did not come up in isolation.'),
+      doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
       skipped: z
         .string()
         .optional()

@@ -1,5 +1,5 @@
 import {
-  alarmingDoubts,
+  pausingPeers,
   alarmingFailures,
   deadlineOf,
   stuckPeers,
@@ -105,17 +105,17 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
   })
 }
 
-/** Reports a roll-out that has failed, or that a doubt holds. Every peer reports it, even one that has committed the version. */
+/** Reports a roll-out that has failed, or that an inconclusive result holds. Every peer reports it, even one that has committed the version. */
 function troubleElsewhere(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
   // The peers that wait for an update of Instar report its failures.
   if (isOffPath(state, version) || updateAt(state.log, version) !== undefined) return []
   const failed = alarmingFailures(state, version, now)
-  const inDoubt = haltOrForkOf(state, version) === undefined ? alarmingDoubts(state, version, now) : []
-  return [failed, inDoubt].flatMap(peers =>
+  const inconclusive = haltOrForkOf(state, version) === undefined ? pausingPeers(state, version, now) : []
+  return [failed, inconclusive].flatMap(peers =>
     firstOf(peers, 1).map(first => {
       const there = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
-      if (peers === inDoubt)
-        return toRecord(state, { code: 'doubtElsewhere', version, peers, cause: announcedClause(there?.doubt) })
+      if (peers === inconclusive)
+        return toRecord(state, { code: 'inconclusiveElsewhere', version, peers, cause: announcedClause(there?.doubt) })
       const code = there?.failsCalls === true ? 'failsCallsElsewhere' : 'failedElsewhere'
       const record = toRecord(state, { code, version, peers, cause: announcedClause(there?.reason) })
       const text = `${record.text} If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`

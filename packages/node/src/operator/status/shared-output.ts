@@ -25,7 +25,7 @@ export function sharedOutputOf(
   }
 }
 
-/** If another peer reports a failure, a doubt or differences, adds the output that it shares with this one, or says why there is none. */
+/** If another peer reports a failure, an inconclusive result or differences, adds the output that it shares with this one, or says why there is none. */
 export async function withSharedOutput(
   why: Why,
   { roster }: Readonly<PeerState>,

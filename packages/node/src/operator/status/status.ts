@@ -1,7 +1,7 @@
 import {
   defined,
   badVerdictOf,
-  doubtOf,
+  whyInconclusive,
   lastReplayOf,
   untestedVersionOf,
   extraStepsOf,
@@ -213,7 +213,7 @@ function versionStatus(
     ...defined({
       reason,
       code: progress.skippedFor === undefined ? reasonCodeOf(progress.reason ?? progress.cause) : 'skipped',
-      doubt: wholeWords(doubtOf(progress)),
+      doubt: wholeWords(whyInconclusive(progress)),
       instar: updateAt(state.log, version)?.release
     }),
     ...(announced && marksOf(state, announced)),

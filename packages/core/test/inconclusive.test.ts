@@ -1,4 +1,4 @@
-// Every rehearsal and trial ends as passed, failed or in doubt. Each row lists what happens at a peer, and where that must end.
+// Every rehearsal and trial ends as passed, failed or inconclusive. Each row lists what happens at a peer, and where that must end.
 
 import { describe, expect, it } from 'vitest'
 import type { AnswerFigures, ClassUpgrade, OperatorCommand } from '../src/index.js'
@@ -54,7 +54,7 @@ class World {
     const version = this.peer.state.log.length
     const announced = this.peer.announced?.versions.find(each => each.version === version)
     if (announced?.hasFailed === true) return 'needs a person'
-    return `${phaseOf(this.peer, version)}${announced?.doubt === undefined ? '' : ' in doubt'}`
+    return `${phaseOf(this.peer, version)}${announced?.doubt === undefined ? '' : ' inconclusive'}`
   }
 }
 
@@ -153,15 +153,15 @@ const ofRehearsals: readonly Row[] = [
   ['passes', 'committed', release()],
   ['fails only with the new release', 'failed', rehearsals('fails'), release()],
   ['is skipped for a known reason', 'committed', rehearsals('skipped'), release()],
-  ['fails with both releases', 'waiting in doubt', ...bothFail, anHour, restart],
-  ['writes outside its folder', 'waiting in doubt', rehearsals('writesOutside'), release()],
-  ['ignores --health off', 'waiting in doubt', rehearsals('bothFail'), release({ health: { off: true } })],
+  ['fails with both releases', 'waiting inconclusive', ...bothFail, anHour, restart],
+  ['writes outside its folder', 'waiting inconclusive', rehearsals('writesOutside'), release()],
+  ['ignores --health off', 'waiting inconclusive', rehearsals('bothFail'), release({ health: { off: true } })],
   ['names a difference', 'committed', rehearsals('names'), release()],
-  ['catches the release', 'waiting in doubt', ...caught, anHour],
-  ['catches, and loses its sample', 'waiting in doubt', ...caught, rehearsals('passes'), restart],
+  ['catches the release', 'waiting inconclusive', ...caught, anHour],
+  ['catches, and loses its sample', 'waiting inconclusive', ...caught, rehearsals('passes'), restart],
   [
     'catches, and is held',
-    'waiting in doubt',
+    'waiting inconclusive',
     ...caught,
     rehearsals('passes'),
     order('hold'),
@@ -169,19 +169,31 @@ const ofRehearsals: readonly Row[] = [
     order('resume'),
     restart
   ],
-  ['catches, and then replays only another route', 'waiting in doubt', ...caught, rehearsesWell('GET /b')],
+  ['catches, and then replays only another route', 'waiting inconclusive', ...caught, rehearsesWell('GET /b')],
   ['catches, and then replays that route well', 'committed', ...caught, rehearsesWell('GET /a')],
   ['catches, and is approved', 'committed', ...caught, approve, restart],
-  ['catches after an approval of another doubt', 'waiting in doubt', ...bothFail, rehearsals('catches'), approve],
+  [
+    'catches after an approval of another inconclusive result',
+    'waiting inconclusive',
+    ...bothFail,
+    rehearsals('catches'),
+    approve
+  ],
   ['catches, and is resumed', 'committed', ...caught, resume, restart],
   ['catches after a resume', 'committed', rehearsals('catches'), release({ probationMs: 3 * minute }), resume],
   ['catches, and gets a repair', 'committed', ...caught, rehearsals('passes'), releaseRepair],
   ['passes at a later try', 'committed', ...bothFail, rehearsals('passes')],
   ['fails at a later try', 'failed', ...bothFail, rehearsals('fails')],
-  ['is skipped at a later try', 'waiting in doubt', ...bothFail, rehearsals('skipped')],
+  ['is skipped at a later try', 'waiting inconclusive', ...bothFail, rehearsals('skipped')],
   ['is approved', 'committed', ...bothFail, approve, restart],
   ['is approved with --now', 'committed', ...bothFail, order('goNow')],
-  ['was approved too early', 'waiting in doubt', rehearsals('bothFail'), release({ probationMs: 3 * minute }), approve],
+  [
+    'was approved too early',
+    'waiting inconclusive',
+    rehearsals('bothFail'),
+    release({ probationMs: 3 * minute }),
+    approve
+  ],
   ['has asked at the last release', 'committed', ...askedOnce, restart, release()],
   ['has asked before a rollback', 'committed', ...bothFail, approve, wait(minute), throws, wait(minute), releaseRepair],
   [
@@ -193,50 +205,72 @@ const ofRehearsals: readonly Row[] = [
     wait(minute),
     releaseRepair
   ],
-  ['has asked about another doubt', 'waiting in doubt', ...askedOnce, rehearsals('writesOutside'), release()],
-  ['has passed since it asked', 'waiting in doubt', ...askedOnce, rehearsals('passes'), release(), anHour, ...bothFail],
+  [
+    'has asked about another inconclusive result',
+    'waiting inconclusive',
+    ...askedOnce,
+    rehearsals('writesOutside'),
+    release()
+  ],
+  [
+    'has passed since it asked',
+    'waiting inconclusive',
+    ...askedOnce,
+    rehearsals('passes'),
+    release(),
+    anHour,
+    ...bothFail
+  ],
   [
     'was mended before its approval',
-    'waiting in doubt',
+    'waiting inconclusive',
     ...bothFail,
     rehearsals('passes'),
     approve,
     anHour,
     ...bothFail
   ],
-  ['was once approved by mistake', 'waiting in doubt', ...bothFail, unstartable('both'), approve, anHour, ...bothFail]
+  [
+    'was once approved by mistake',
+    'waiting inconclusive',
+    ...bothFail,
+    unstartable('both'),
+    approve,
+    anHour,
+    ...bothFail
+  ]
 ]
 
 const ofTrials: readonly Row[] = [
   ['accepts a quarter', 'committed', release(), answers({ accepted: 25 })],
-  ['accepts under a quarter', 'trial in doubt', release(), answers({ accepted: 24 })],
+  ['accepts under a quarter', 'trial inconclusive', release(), answers({ accepted: 24 })],
   ['refuses as before', 'committed', release(), answers({ accepted: 0 }, { accepted: 0 })],
   ['refuses too few calls', 'committed', release(), answers({ count: 19, accepted: 0 })],
   ['refuses after too few calls', 'committed', release(), answers({ accepted: 0 }, { count: 19, accepted: 19 })],
-  ['is ten times slower', 'trial in doubt', release(), answers({ medianMs: 2000 }, { medianMs: 200 })],
+  ['is ten times slower', 'trial inconclusive', release(), answers({ medianMs: 2000 }, { medianMs: 200 })],
   ['is nine times slower', 'committed', release(), answers({ medianMs: 1800 }, { medianMs: 200 })],
   ['takes a second', 'committed', release(), answers({ medianMs: 1000 })],
-  ['is too slow for all callers', 'trial in doubt', release(), answers({ count: 0, accepted: 0, medianMs: 9000 })],
+  ['is too slow for all callers', 'trial inconclusive', release(), answers({ count: 0, accepted: 0, medianMs: 9000 })],
   ['is slow in too few calls', 'committed', release(), answers({ timed: 19, medianMs: 9000 })],
   ['is slow after too few calls', 'committed', release(), answers({ medianMs: 9000 }, { timed: 19 })],
   ['refuses with --health off', 'committed', release({ health: { off: true } }), refuses],
   ['refuses and throws', 'rolledBack', release(), throws],
   ['recovers', 'committed', release(), refuses, anHour, restart, answers({})],
-  ['has a failing route', 'trial in doubt', release(), fails('GET /a'), anHour, restart],
+  ['has a failing route', 'trial inconclusive', release(), fails('GET /a'), anHour, restart],
   ['has a failing route with --health off', 'committed', release({ health: { off: true } }), fails('GET /a')],
   ['has a route that recovers', 'committed', release(), fails('GET /a'), few],
   ['has a failing route, and is approved', 'committed', release(), fails('GET /a'), approve],
   ['has a failing route, and is resumed', 'committed', release(), fails('GET /a'), resume, fails('GET /a')],
   ['has a failing route, and is resumed here', 'committed', release(), fails('GET /a'), order('resume')],
   ['fails on the route that was approved', 'committed', ...caught, approve, wait(minute), fails('GET /a')],
-  ['fails on another route', 'trial in doubt', ...caught, approve, wait(minute), fails('GET /b')],
-  ['is restarted in doubt', 'trial in doubt', release(), refuses, restart, few],
-  ['is resumed in doubt', 'trial in doubt', release(), refuses, order('resume'), few],
-  ['is approved in doubt', 'committed', release(), refuses, approve, restart],
+  ['fails on another route', 'trial inconclusive', ...caught, approve, wait(minute), fails('GET /b')],
+  ['is restarted while inconclusive', 'trial inconclusive', release(), refuses, restart, few],
+  ['is resumed while inconclusive', 'trial inconclusive', release(), refuses, order('resume'), few],
+  ['is approved while inconclusive', 'committed', release(), refuses, approve, restart],
   ['is rolled back by hand', 'rolledBack', release(), refuses, anHour, order('rollBack')],
   [
-    'is late only by doubt',
-    'trial in doubt',
+    'is late only because it was inconclusive',
+    'trial inconclusive',
     release({ health: { timeoutMs: 5 * minute } }),
     refuses,
     wait(9 * minute),
@@ -260,7 +294,7 @@ const ofTrials: readonly Row[] = [
   ['gets a repair', 'committed', release(), refuses, anHour, releaseRepair, answers({}, { accepted: 0 })],
   [
     'gets a useless repair',
-    'trial in doubt',
+    'trial inconclusive',
     release(),
     refuses,
     releaseRepair,

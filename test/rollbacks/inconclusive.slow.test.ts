@@ -39,7 +39,7 @@ test(
       author.fail(1, `release ${code} --yes --stable 0s --health idle-commit:1h --timeout 5s`)
     const onTrial = (version: number) => peer.until('is on trial', ({ running }) => running.version === version)
     async function expectAsks(evidence: RegExp): Promise<void> {
-      await peer.until('is in doubt', ({ versions }) => versions.at(-1)?.doubt !== undefined)
+      await peer.until('is inconclusive', ({ versions }) => versions.at(-1)?.doubt !== undefined)
       const check = await author.run('status --check')
       expect(check.code).toBe(1)
       for (const text of [check.out + check.err, await author.succeed('why')]) expect(text).toMatch(evidence)
@@ -47,9 +47,9 @@ test(
 
     await peer.until('serves', ({ served }) => served !== undefined)
     await writeFile(author.path('data/settings'), 'typo')
-    expect(await release('refuses')).toMatch(/Version 2 is in doubt at .*unknown setting.*instar peer approve 2/s)
-    await expectAsks(/in doubt: neither the new nor the running version starts/)
-    expect(await author.fail(1, 'peer rehearse')).toContain('in doubt')
+    expect(await release('refuses')).toMatch(/Version 2 is inconclusive at .*unknown setting.*instar peer approve 2/s)
+    await expectAsks(/inconclusive: neither the new nor the running version starts/)
+    expect(await author.fail(1, 'peer rehearse')).toContain('inconclusive')
     // These calls are the baseline. They go one by one, so that they stay fast on a busy machine.
     for (let i = 0; i < 40; i++) expect(await send(1)).toEqual([200])
 
@@ -57,22 +57,22 @@ test(
     await author.succeed('peer rehearse')
     await onTrial(2)
     await send(20)
-    await expectAsks(/in doubt: it accepted only 0 of 20 calls \(before: 40 of 40\)/)
+    await expectAsks(/inconclusive: it accepted only 0 of 20 calls \(before: 40 of 40\)/)
 
     const repair = release('slow --reads 2')
     await onTrial(3)
     await Promise.all([send(10), send(11, { signal: AbortSignal.timeout(4000) }, '/hang')])
-    await expectAsks(/in doubt: its median call took/)
+    await expectAsks(/inconclusive: its median call took/)
     expect([await send(5, { method: 'PURGE' }), await send(5, { method: 'LINK' })]).toEqual([
       Array(5).fill(501),
       Array(5).fill(505)
     ])
-    expect(await repair).toMatch(/Version 3 is in doubt at .*median.*instar release.*instar peer approve 3/s)
+    expect(await repair).toMatch(/Version 3 is inconclusive at .*median.*instar release.*instar peer approve 3/s)
     const { versions } = await peer.until('has counted', status => status.versions.at(-1)?.trial?.calls === 20)
     expect(versions.at(-1)).toMatchObject({ phase: 'trial', trial: { errors: 0 } })
     await author.succeed('peer approve 3')
     await peer.until('has committed', ({ floor }) => floor === 3)
 
-    expect(await release('writes')).toMatch(/Version 4 is in doubt at .*cannot write outside its data folder/)
+    expect(await release('writes')).toMatch(/Version 4 is inconclusive at .*cannot write outside its data folder/)
   }
 )
