@@ -55,7 +55,7 @@ function tracesOf({ id }: LocalPeer): string[] {
 const found = (text: string, traces: readonly string[]) => traces.filter(each => text.includes(each))
 
 test(
-  "in a private network, a member's name and output reach the marked member, and neither another member nor a stranger",
+  "in a private network, a member's name and output reach the support member, and neither another member nor a stranger",
   { timeout: 300_000 },
   async () => {
     const author = await Author.with(files)
@@ -95,7 +95,7 @@ test(
       expect(await author.succeed(command)).toContain(lastLines)
 
     await other.until('hears of the failure', ({ peerCounts }) => peerCounts.failing === 1)
-    expect(await author.succeed(`why ${shop.id} --data other`)).toContain('Only marked members may read')
+    expect(await author.succeed(`why ${shop.id} --data other`)).toContain('Only support members may read')
     await author.succeed('status --check --data other')
     await author.fail(1, `status --check --data customer-${marker}`)
     await author.succeed(`revert --on current ${quickly}`)
@@ -121,9 +121,9 @@ test(
     await stranger.until('serves', ({ served }) => served !== undefined)
     expect(await http(stranger, '/')).toBe(1)
     const namesAt = async (peer: LocalPeer) => Object.values(await peer.control.names()).join()
-    await author.succeed(`member admit ${other.id} --details --yes`)
+    await author.succeed(`member admit ${other.id} --support --yes`)
     await expect.poll(() => namesAt(other), patiently).toContain(marker)
-    await author.succeed(`member revoke ${other.id} --details --yes`)
+    await author.succeed(`member revoke ${other.id} --support --yes`)
     await expect.poll(() => namesAt(other), patiently).not.toContain(marker)
     expect((await other.status()).admission.admitted).toBe(true)
 
@@ -157,7 +157,7 @@ test('members of a private network call each other only if a release declares it
   expect((await call(first, 'ask', second!.id)).result).toBe('a note')
 }, 180_000)
 
-test('a paused roll-out raises an alert only at a marked member', { timeout: 120_000 }, async () => {
+test('a paused roll-out raises an alert only at a support member', { timeout: 120_000 }, async () => {
   const author = await Author.with({ ...files, 'bad/main.mjs': 'process.exit(1)' })
   const [vendor, customer = vendor] = await author.start(
     '--private --program one --ready / -- {node} main.mjs {port}',

@@ -10,7 +10,7 @@ const files = {
 }
 
 test(
-  'strangers get no command line and no output, and marked members get output only where it is shared',
+  'strangers get no command line and no output, and support members get output only where it is shared',
   { timeout: 240_000 },
   async () => {
     const author = await Author.with(files)

@@ -8,7 +8,7 @@ const files = {
   'two/main.mjs': `console.error('connecting\\nno login'); process.exit(1)`
 }
 
-test('a marked member gets names and output through a relay, and says if the peer is absent', needsLab(), async () => {
+test('a support member gets names and output through a relay, and says if the peer is absent', needsLab(), async () => {
   const lab = await createLab()
   const machine = await lab.addServer('server.example.org')
   const author = await Author.with(files)
@@ -21,7 +21,7 @@ test('a marked member gets names and output through a relay, and says if the pee
     await peer.start({ ...options, ...(peer === support && { className: 'none' }) })
   }
   await Promise.all([untilServing(shop!), untilRelays(shop!, 1), untilRelays(support!, 1)])
-  await author.succeed(`member admit ${support!.id} --details --yes`)
+  await author.succeed(`member admit ${support!.id} --support --yes`)
 
   await author.fail(1, `release two ${quickly}`)
   await support!.until('hears of the failure', ({ peers }) =>

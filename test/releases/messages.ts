@@ -25,7 +25,7 @@ const readers = {
   descriptor: bytes => accepted(parseDescriptor(bytes)),
   trust(bytes, network) {
     const trusted = restoreTrust(network, accepted(decodeContainer(bytes)).parts)
-    return { isPrivate: isPrivateNetwork(trusted), marked: [...admissionOf(trusted).marked] }
+    return { isPrivate: isPrivateNetwork(trusted), marked: [...admissionOf(trusted).support] }
   },
   tunnelLabel: bytes => parseLabel(bytes),
   rollCall: bytes => accepted(decodeRollCall(bytes)),

@@ -106,7 +106,7 @@ describe('the replay', options, () => {
     expect(seen.peers[0]!.versions[0]!.doubt).toBe('in a replay of recent requests, a route fails')
     expect(JSON.stringify(seen)).not.toContain('/invoices')
 
-    // The peer that has created the network is marked.
+    // The peer that has created the network is a support member.
     expect(await author.succeed(`why ${second.id}`)).not.toContain('/invoices')
     await second.stop()
     await second.start({ words: ['--set', 'shareOutput=true'] })

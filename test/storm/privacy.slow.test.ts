@@ -50,7 +50,7 @@ it('lets a release that declares calls open a peer that asks only after the appr
   expect(answersOf(storm)).toEqual(['open', 'open'])
 })
 
-it("gives an unmarked member no problem near the deadline, while another member's failure pauses the roll-out", async () => {
+it("gives an ordinary member no problem near the deadline, while another member's failure pauses the roll-out", async () => {
   const { world } = await after(['stable', 'stable'], [{ does: 'release', change: { flaw: 'errors' }, thenMs }])
   const paused = world.peers.find(each => each.state.versions.get(2)?.phase === 'waiting')!
   const problemsAfter = (hours: number, isOwnOnly: boolean) =>
@@ -64,7 +64,7 @@ it("gives an unmarked member no problem near the deadline, while another member'
   expect(hours.flatMap(each => problemsAfter(each, true))).toEqual([])
 })
 
-it('gives an unmarked member a problem for a halt only if it runs that version', async () => {
+it('gives an ordinary member a problem for a halt only if it runs that version', async () => {
   const { world } = await after(
     ['stable', 'stable'],
     [

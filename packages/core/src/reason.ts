@@ -69,7 +69,7 @@ export interface Reason {
   readonly code: ReasonCode
   /** The details, in Instar's own words and values. Other peers and callers get these. */
   readonly words: string
-  /** The longer text that quotes output or names a caller. Only marked members get it, and only with `shareOutput`. */
+  /** The longer text that quotes output or names a caller. Only support members get it, and only with `shareOutput`. */
   readonly withOutput?: string
   /** The process that has failed, if the service is a program with several. The descriptor names it, so it is no secret. */
   readonly process?: string

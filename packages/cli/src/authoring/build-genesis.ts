@@ -107,7 +107,14 @@ export function buildGenesis(init: GenesisInit): Genesis {
       const { nowMs } = init
       const peer = await createFirstIdentity(dataDirectory)
       const isPrivate = init.private === true
-      const created = await createNetwork({ keystore, descriptor, nowMs, token: init.token, marked: [peer], isPrivate })
+      const created = await createNetwork({
+        keystore,
+        descriptor,
+        nowMs,
+        token: init.token,
+        support: [peer],
+        isPrivate
+      })
       const { network } = created
       const keys = {
         signers: keystore.keysFor('admission'),

@@ -17,7 +17,7 @@ import { readTrustAfter, readTrust } from '../trust/read-trust.js'
 
 interface Options extends WriteOptions, KeystoreOptions {
   readonly all?: true
-  readonly details?: true
+  readonly support?: true
   readonly class?: string
   readonly group?: readonly string[]
   readonly expires?: number
@@ -47,10 +47,10 @@ export function addAdmit(member: Command): void {
       text === 'never' ? Infinity : parseDuration(text)
     )
     .option(
-      '--details',
-      'instead of a certificate: mark these members, so that they may read the output that other members share, and their names in a private network'
+      '--support',
+      'instead of a certificate: make these peers support members, which may read the output that other members share, and their names in a private network'
     )
-    .notWith('--details', ['--all', '--class', '--group', '--expires', '--after'])
+    .notWith('--support', ['--all', '--class', '--group', '--expires', '--after'])
     .keys('the keystore with an admission key')
     .option(
       '-o, --out <path>',
@@ -65,7 +65,7 @@ export function addAdmit(member: Command): void {
     .examples(
       'instar member admit …vnc6iDEp --keys ./keys',
       'instar member admit --all --keys ./keys',
-      'instar member admit support --details --keys ./keys',
+      'instar member admit helpdesk --support --keys ./keys',
       'instar member admit 12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp --group north --out peer.json --keys ./keys'
     )
     .run(async (io, names: readonly string[], options: Options) => {
@@ -76,22 +76,26 @@ export function addAdmit(member: Command): void {
           'BadInput',
           'Peers reject these certificates until the rotation is published: write them to files with --out.'
         )
-      await (options.details === true ? mark : admit)(names, options, io)
+      await (options.support === true ? addSupport : admit)(names, options, io)
     })
   addDryRunOption(addKeystoreOptions(command))
 }
 
-/** How long the command waits for other peers to receive a mark. */
-const markWaitMs = 10_000
+/** How long the command waits for other peers to learn of a support member. */
+const supportWaitMs = 10_000
 
-async function mark(names: readonly string[], options: Options, io: Io): Promise<void> {
+async function addSupport(names: readonly string[], options: Options, io: Io): Promise<void> {
   const status = await withPeer(options, io, client => client.wholeStatus())
   const peers = await resolveForSigning(names, status, io)
   const known = [{ peer: status.peer, admitted: status.admission.admitted }, ...status.peers]
   const stranger = peers.find(peer => !known.some(each => each.peer === peer && each.admitted))
   if (stranger !== undefined)
-    throw new InstarError('BadInput', `${stranger} is not a member: admit it first, without --details.`)
-  await changeAdmission(() => ({ mark: peers }), { ...options, out: options.out ?? 'mark.json', wait: markWaitMs }, io)
+    throw new InstarError('BadInput', `${stranger} is not a member: admit it first, without --support.`)
+  await changeAdmission(
+    () => ({ mark: peers }),
+    { ...options, out: options.out ?? 'support.json', wait: supportWaitMs },
+    io
+  )
 }
 
 async function admit(names: readonly string[], options: Options, io: Io): Promise<void> {

@@ -17,7 +17,7 @@ export function addMemberCommands(member: Command): void {
 
 interface RevokeOptions extends SignAndPublishOptions {
   readonly undo?: true
-  readonly details?: true
+  readonly support?: true
   readonly failed?: number
   readonly blocking?: number
 }
@@ -41,8 +41,8 @@ function addRevoke(member: Command): void {
       parseVersion
     )
     .option('--undo', 'undo instar member revoke or instar member gone for these peers')
-    .option('--details', 'revoke only the mark of instar member admit --details; the peers stay members')
-    .notWith('--details', ['--undo', '--failed', '--blocking'])
+    .option('--support', 'make these support members ordinary members again')
+    .notWith('--support', ['--undo', '--failed', '--blocking'])
     .examples(
       'instar member revoke berlin …LGsjwLE2 --keys ./keys',
       'instar member revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes',
@@ -66,8 +66,8 @@ function addRevoke(member: Command): void {
         return { status, names }
       })
       const named = await parseNames(names, status, io)
-      if (options.details === true) {
-        await changeAdmission(trusted => unmarked(named, latestAdmission(trusted)), options, io)
+      if (options.support === true) {
+        await changeAdmission(trusted => withoutSupport(named, latestAdmission(trusted)), options, io)
         return
       }
       if (options.undo === true) {
@@ -186,13 +186,13 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
   )
 }
 
-/** Builds the admission change for `instar member revoke --details`. @throws InstarError BadInput if a peer has no mark */
-function unmarked({ serials, peers }: Named, { marked }: AdmissionMetadata): AdmissionChange {
-  const others = [...serials, ...peers.filter(each => !marked.has(each))]
+/** Builds the admission change for `instar member revoke --support`. @throws InstarError BadInput if a peer is not a support member */
+function withoutSupport({ serials, peers }: Named, { support }: AdmissionMetadata): AdmissionChange {
+  const others = [...serials, ...peers.filter(each => !support.has(each))]
   if (others.length === 0) return { unmark: peers }
   throw new InstarError(
     'BadInput',
-    `Nothing was changed, because these are not marked: ${others.join(', ')}. instar network show lists the marked members.`
+    `Nothing was changed, because these are not support members: ${others.join(', ')}. instar network show lists those.`
   )
 }
 

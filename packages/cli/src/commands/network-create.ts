@@ -57,7 +57,7 @@ export function addNetworkCreate(network: Command): void {
     )
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted, and marked to read the details of other members; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted as a support member; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option(
       '--class <[name=]module>',

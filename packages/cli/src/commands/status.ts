@@ -80,7 +80,7 @@ export function addStatus(program: Command): void {
     })
 }
 
-/** At a marked member, returns the cause and the last lines of one other member's failure, or says why that member sends none. */
+/** At a support member, returns the cause and the last lines of one other member's failure, or says why that member sends none. */
 async function failureLines({ admission, peers }: PeerStatus, options: Options, io: Io): Promise<readonly string[]> {
   const troubled = peers.flatMap(({ peer, admitted, reachable, versions }) => {
     const found = versions.findLast(each => reportsFailure(each) || each.doubt !== undefined)

@@ -19,7 +19,7 @@ export interface AnswerFigures {
 export interface InconclusiveTrial {
   readonly kind: 'refusals' | 'slowness' | 'failingRoute'
   readonly evidence: string
-  /** The route or method that fails. Only the operator and marked members learn it. */
+  /** The route or method that fails. Only the operator and support members learn it. */
   readonly route?: string
   /** Set once the authors have signed a resume during this inconclusive result. It then holds no other peer. */
   readonly isExcused?: true

@@ -81,19 +81,19 @@ export class Credentials implements Privacy {
     return this.#init.wallMs() < this.#validUntilMs(peer, credential)
   }
 
-  /** Whether a credential proves that a peer is a marked member or an author. */
+  /** Whether a credential proves that a peer is a support member or an author. */
   acceptsForDetails(peer: string, credential: Credential): boolean {
-    const isMarked = admissionOf(this.#init.trusted()).marked.has(peer)
-    return (isMarked || credential.pass !== undefined) && this.accepts(peer, credential)
+    const isSupport = admissionOf(this.#init.trusted()).support.has(peer)
+    return (isSupport || credential.pass !== undefined) && this.accepts(peer, credential)
   }
 
   /** Whether this peer may read the details of other members. */
   mayReadDetails(): boolean {
     const { self, trusted, pass } = this.#init
-    return admissionOf(trusted()).marked.has(self) || pass?.() !== undefined
+    return admissionOf(trusted()).support.has(self) || pass?.() !== undefined
   }
 
-  /** Whether this peer is an unmarked member of a private network. Its status then leaves out the problems of others. */
+  /** Whether this peer is an ordinary member of a private network. Its status then leaves out the problems of others. */
   mindsOnlyItself(): boolean {
     return this.isPrivate() && !this.mayReadDetails()
   }

@@ -32,7 +32,7 @@ export interface ExchangeInit {
   }
   /** Decides who gets command lines and details. Without it, no peer gets them. */
   readonly credentials?: Credentials
-  /** Returns what this peer gives to marked members. */
+  /** Returns what this peer gives to support members. */
   details?(): Details
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */

@@ -70,7 +70,7 @@ export interface Pull {
   readonly credential?: Credential
 }
 
-/** What a peer gives only to marked members and to authors. All others get neither field. */
+/** What a peer gives only to support members and to authors. All others get neither field. */
 export interface Details {
   readonly name?: string | undefined
   /** Absent if the peer's operator does not share its output. */

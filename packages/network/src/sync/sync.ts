@@ -78,7 +78,7 @@ export class Sync {
     return this.#runner.askForDetails(peer)
   }
 
-  /** Sets what marked members and authors get when they ask. */
+  /** Sets what support members and authors get when they ask. */
   offerDetails(details: () => Details): void {
     this.#details = details
   }

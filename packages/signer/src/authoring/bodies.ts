@@ -77,8 +77,8 @@ export function delegatedBody(
   return { ...common('targets', version, expires), instar: { role }, targets: Object.fromEntries(targets) }
 }
 
-/** Adds the marked members to the body of an admission document. Without any, the body is the same that 0.2.0 builds. */
-export function withMarked(body: JsonObject, peers: Iterable<string>): JsonObject {
+/** Adds the support members to the body of an admission document. Without any, the body is the same that 0.2.0 builds. */
+export function withSupport(body: JsonObject, peers: Iterable<string>): JsonObject {
   const marked = [...new Set(peers)].sort()
   return marked.length === 0 ? body : { ...body, instar: { role: 'admission', marked } }
 }

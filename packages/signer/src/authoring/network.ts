@@ -15,7 +15,7 @@ import {
   targetsBody,
   timestampBody,
   toExpires,
-  withMarked,
+  withSupport,
   type RoleInit
 } from './bodies.js'
 import { adopt } from './online.js'
@@ -35,8 +35,8 @@ export interface NetworkInit {
   /** The token of a first client. */
   readonly token?: Token | undefined
   /** The ids of the first members that may read details. */
-  readonly marked?: readonly string[]
-  /** Whether strangers learn nothing about members, and only marked members learn names. It can never be changed. */
+  readonly support?: readonly string[]
+  /** Whether strangers learn nothing about members, and only support members learn names. It can never be changed. */
   readonly isPrivate?: boolean
 }
 
@@ -72,7 +72,7 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
     targets: await sign('targets', targetsBody(1, [genesis], expires(defaultExpiry.targetsMs), delegationsJson(roles))),
     // Every snapshot must list a halt document and an admission document, even if they are empty.
     halt: await sign('halt', delegatedBody('halt', 1, [], expires(defaultExpiry.haltMs))),
-    admission: await sign('admission', withMarked(admission, init.marked ?? [])),
+    admission: await sign('admission', withSupport(admission, init.support ?? [])),
     snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(defaultExpiry.snapshotMs))),
     timestamp: await sign('timestamp', timestampBody(1, 1, expires(defaultExpiry.timestampMs)))
   }

@@ -38,7 +38,7 @@ export const groupConfigurationSchema = z
   })
   .refine(({ limit, members }) => limit <= members.length, 'its limit is above the number of its members')
 
-const markedSchema = z.array(peerIdText).refine(isAscending).default([])
+const supportSchema = z.array(peerIdText).refine(isAscending).default([])
 
 /** The forms of all values in an admission document. They never grow, because older releases would then miss revocations (§16). */
 export const admissionSchemas = {
@@ -57,7 +57,7 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  */
 export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
 
-/** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the marked members. */
+/** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members. */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
@@ -66,7 +66,7 @@ export interface AdmissionMetadata {
   readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
   /** The members that may read details: the shared output of other members, and their names in a private network. */
-  readonly marked: ReadonlySet<string>
+  readonly support: ReadonlySet<string>
 }
 
 export const revokedPath = 'admission/revoked'
@@ -95,14 +95,14 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
       tokens && parseValue(tokensValue, tokensPath, tokens).tokens.map(each => [each.name, each] as const)
     ),
     groups: readGroups(values),
-    marked: readMarked(signed)
+    support: readSupport(signed)
   }
 }
 
 /** The list lies in `signed.instar`, because older releases would refuse a further value (§16). */
-function readMarked(signed: JsonObject): ReadonlySet<string> {
-  const parsed = markedSchema.safeParse(field(field(signed, 'instar'), 'marked'))
-  if (!parsed.success) throw new TypeError('its list of marked members is malformed')
+function readSupport(signed: JsonObject): ReadonlySet<string> {
+  const parsed = supportSchema.safeParse(field(field(signed, 'instar'), 'marked'))
+  if (!parsed.success) throw new TypeError('its list of support members is malformed')
   return new Set(parsed.data)
 }
 

@@ -7,16 +7,16 @@ const emptyAdmission: AdmissionMetadata = Object.freeze({
   excluded: new Map<string, never>(),
   tokens: new Map<string, never>(),
   groups: new Map<string, never>(),
-  marked: new Set<string>()
+  support: new Set<string>()
 })
 
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
- * The tokens and marks of such a document are not valid, because a thief of the old keys may have added them.
+ * The tokens and support members of such a document are not valid, because a thief of the old keys may have added them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
-  const { tokens, marked } = emptyAdmission
-  return state.admission?.model ?? { ...latestAdmission(state), tokens, marked }
+  const { tokens, support } = emptyAdmission
+  return state.admission?.model ?? { ...latestAdmission(state), tokens, support }
 }
 
 /**

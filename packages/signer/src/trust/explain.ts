@@ -54,7 +54,7 @@ function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
 }
 
 function admissionLines(state: TrustState): readonly string[] {
-  const { revoked, excluded, groups, marked } = admissionOf(state)
+  const { revoked, excluded, groups, support } = admissionOf(state)
   return [
     ...(revoked.size === 0 ? [] : [`${plural(revoked.size, 'certificate')} revoked`]),
     ...[...excluded.values()].map(({ peer, upToEpoch }) =>
@@ -62,7 +62,7 @@ function admissionLines(state: TrustState): readonly string[] {
         ? `peer ${peer} is revoked`
         : `peer ${peer} was declared gone: it is ignored until it restarts (last start: ${upToEpoch})`
     ),
-    ...[...marked].map(peer => `peer ${peer} is marked: it may read details`),
+    ...[...support].map(peer => `peer ${peer} is a support member`),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>
         `group ${group}, configuration ${configuration}: ${plural(members.length, 'member')}, at most ${limit} down at once`

@@ -401,7 +401,7 @@ export class PeerController {
 
   metrics(): Promise<string> {
     const knowledge = this.#knowledge()
-    // The failures of other members must raise no alert at an unmarked member. Its own failure is among its problems.
+    // The failures of other members must raise no alert at an ordinary member. Its own failure is among its problems.
     const paused = this.#init.credentials.mindsOnlyItself() ? [] : pausedVersions(knowledge)
     return this.#init.metrics.text({ ...knowledge.status, pausedVersions: paused })
   }

@@ -26,7 +26,7 @@ export function admissionStatus(
   state: Readonly<PeerState>,
   wallMs: number
 ): AdmissionStatus {
-  const { revoked, excluded, groups, marked } = admissionOf(trusted)
+  const { revoked, excluded, groups, support } = admissionOf(trusted)
   const own = admission.own()
   const reason = isNewcomer(state)
     ? 'it does not know yet which peers this network admits'
@@ -34,7 +34,7 @@ export function admissionStatus(
   return {
     admitted: reason === undefined,
     ...defined({ reason, certificate: own && certificateStatus(toAdmission(own.certificate)) }),
-    ...(marked.has(state.config.peer) && { isMarked: true }),
+    ...(support.has(state.config.peer) && { isMarked: true }),
     revoked: revoked.size,
     excluded: [...excluded.values()].filter(each => !hasReturned(each, state)).map(each => ({ ...each })),
     groups: [...groups.values()]

@@ -179,7 +179,7 @@ export function pageOfPeers(
 
 type Names = Pick<MemberDetails, 'nameOf'>
 
-/** Adds the names to a list of peers. The members of a private network announce none, and give them only to marked members. */
+/** Adds the names to a list of peers. The members of a private network announce none, and give them only to support members. */
 export function withNames<List extends { peers: NeighbourStatus[] }>(list: List, names: Names): List {
   return { ...list, peers: list.peers.map(each => ({ ...each, ...defined({ name: names.nameOf(each.peer) }) })) }
 }

@@ -33,7 +33,7 @@ const askedAtOnce = 8
 const reuseMs = 2000
 
 /**
- * Asks other members for what only marked members and authors get: their output, and in a private network their names. Names are stored,
+ * Asks other members for what only support members and authors get: their output, and in a private network their names. Names are stored,
  * so that an absent member keeps its name.
  */
 export class MemberDetails {
@@ -65,7 +65,7 @@ export class MemberDetails {
     await this.#round
   }
 
-  /** Whether this peer is marked, or belongs to an author. */
+  /** Whether this peer is a support member, or belongs to an author. */
   mayRead(): boolean {
     return this.#init.credentials.mayReadDetails()
   }
@@ -86,7 +86,7 @@ export class MemberDetails {
     return details
   }
 
-  /** Notes that the roster or the marks may have changed. The pause before the next look grows with the roster. */
+  /** Notes that the roster or the support members may have changed. The pause before the next look grows with the roster. */
   changed(pauseMs = 50): void {
     const { credentials, engine } = this.#init
     if (this.#timer !== undefined || !this.#isRunning || !credentials.isPrivate()) return

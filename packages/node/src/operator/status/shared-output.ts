@@ -6,7 +6,7 @@ import type { MemberDetails } from './member-details.js'
 /** An answer has room for this many reasons. */
 const reasonsMax = 16
 
-/** Returns the whole reasons of this peer, the last lines of its failed program and the errors of its class, for a marked member. */
+/** Returns the whole reasons of this peer, the last lines of its failed program and the errors of its class, for a support member. */
 export function sharedOutputOf(
   { announcedWithOutput, running }: Readonly<PeerState>,
   output: Why['output'],
@@ -54,10 +54,10 @@ export async function withSharedOutput(
 
 function noOutputWords(mayRead: boolean, details: Details | undefined): string {
   const where = 'For the whole error, run `instar why` at that peer'
-  if (!mayRead) return `Only marked members may read the output of other peers. ${where}.`
+  if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not answer now. ${where}, or ask here again when it is back.`
-  // A peer gives its name to every marked member.
+  // A peer gives its name to every support member.
   if (details.name === undefined)
-    return `That peer does not know yet that this one is marked. ${where}, or ask here again later.`
+    return `That peer does not know yet that this one is a support member. ${where}, or ask here again later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`
 }

@@ -22,7 +22,7 @@ test('the reason of another peer adds neither a command nor a sentence to a prob
   expect(problem?.text).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
 })
 
-test('an unmarked member of a private network has no problem because a version has failed at other members', () => {
+test('an ordinary member of a private network has no problem because a version has failed at other members', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()

@@ -31,10 +31,12 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
     ...[...after.tokens.values()].flatMap(each => describeToken(before.tokens.get(each.name), each, isLapsed)),
     ...[...before.tokens.keys()].filter(name => !after.tokens.has(name)).map(name => `revokes: token ${name}`),
     ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed)),
-    ...[...after.marked]
-      .filter(peer => isLapsed || !before.marked.has(peer))
-      .map(peer => `marks: ${peer}; it may read the names of members, and the output that they share`),
-    ...[...before.marked].filter(peer => !after.marked.has(peer)).map(peer => `no longer marks: ${peer}`)
+    ...[...after.support]
+      .filter(peer => isLapsed || !before.support.has(peer))
+      .map(
+        peer => `adds the support member: ${peer}; it may read the names of members, and the output that they share`
+      ),
+    ...[...before.support].filter(peer => !after.support.has(peer)).map(peer => `removes the support member: ${peer}`)
   ]
   return [
     ...missingBaseWarning(trusted, 'admission', 'revocations and groups'),

@@ -13,7 +13,7 @@ import {
 import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
 import { admissionOf, latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
-import { delegatedBody, withMarked } from '../bodies.js'
+import { delegatedBody, withSupport } from '../bodies.js'
 import { cannotPropose, type BodyRules, type Frame } from '../register.js'
 
 /**
@@ -70,7 +70,7 @@ export function nextGroup(
 }
 
 function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, expires }: Frame): JsonObject {
-  const { revoked, excluded, groups, marked } = latestAdmission(trusted)
+  const { revoked, excluded, groups, support } = latestAdmission(trusted)
   const forgotten = new Set(change.forget)
   const serials = [...new Set([...revoked, ...(change.revoke ?? [])])].filter(each => !forgotten.has(each)).sort()
   const readmitted = new Set(change.readmit)
@@ -90,11 +90,11 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
     ...(tokens.length === 0 ? [] : [[tokensPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
   ]
-  // A revoked peer loses its mark, so that `member revoke --undo` does not bring the mark back unnoticed.
+  // A revoked peer stops being a support member, so that `member revoke --undo` does not bring that right back unnoticed.
   const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
-  const unmarked = new Set([...(change.unmark ?? []), ...revokedNow])
-  const readers = [...marked, ...(change.mark ?? [])].filter(peer => !unmarked.has(peer))
-  return withMarked(delegatedBody('admission', version, values, expires), readers)
+  const removed = new Set([...(change.unmark ?? []), ...revokedNow])
+  const readers = [...support, ...(change.mark ?? [])].filter(peer => !removed.has(peer))
+  return withSupport(delegatedBody('admission', version, values, expires), readers)
 }
 
 /** Tokens may fill half of the admission document, so that there is still room to revoke peers. */

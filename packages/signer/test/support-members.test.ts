@@ -21,7 +21,7 @@ async function start() {
   return { keystore, change, marked: await change(state, { mark: [ben, anna] }) }
 }
 
-const marksOf = (state: TrustState) => [...admissionOf(state).marked]
+const marksOf = (state: TrustState) => [...admissionOf(state).support]
 
 test('a mark lasts until it is taken away, or its peer is revoked', async () => {
   const { change, marked } = await start()
@@ -38,5 +38,5 @@ test('no mark counts after the admission keys were replaced, and the new holders
   const rotated = feed(marked, [await signDocument(body, keystore.keysFor('targets'))])
   expect(marksOf(rotated)).toEqual([])
   const renewal = propose('admission', {}, { trusted: rotated, nowMs })
-  expect(describeProposal(renewal, rotated).join()).toContain(`marks: ${anna}`)
+  expect(describeProposal(renewal, rotated).join()).toContain(`adds the support member: ${anna}`)
 })
