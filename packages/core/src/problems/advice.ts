@@ -57,7 +57,7 @@ interface Row {
 }
 
 const isBlocked = (it: Case) => `${it.name} is blocked at this peer: ${it.why}`
-const isInconclusive = (it: Case) => `${it.name} is inconclusive: ${it.why}`
+const saysInconclusive = (it: Case) => `${it.name} is inconclusive: ${it.why}`
 const keepsCrashing = (it: Case) => `${it.name} is ${phaseWords(it.phase ?? 'committed')}, and ${it.why}`
 const isNotRolledBack = (it: Case) => `${it.name} cannot be rolled back here: ${it.why}`
 const hasFailedAt = (it: Case) =>
@@ -140,7 +140,7 @@ const waits = {
 
 const inconclusive = {
   caught: {
-    says: isInconclusive,
+    says: saysInconclusive,
     remedy: it => [
       [
         it.repair('a repair replaces it'),
@@ -156,7 +156,7 @@ const inconclusive = {
     effects: { approve: 'This peer upgrades, although the replay has caught the version.' }
   },
   inconclusiveRehearsal: {
-    says: isInconclusive,
+    says: saysInconclusive,
     remedy: it => [
       [
         run(`remove the cause and run %${it.accepts ? '' : ' at that peer'}`, 'peer rehearse'),
@@ -166,7 +166,7 @@ const inconclusive = {
     effects: { approve: 'This peer stops the service, although it may not start again.' }
   },
   inconclusiveTrial: {
-    says: isInconclusive,
+    says: saysInconclusive,
     remedy: it => [decide(it)],
     forAuthors: it => [fix(it), [it.approve('if the version is sound, run % there')]],
     effects: keeps
@@ -226,6 +226,10 @@ const table = {
 
   // The authors' documents keep the peer from the version.
   halted: { remedy: it => [fix(it)] },
+  blocksLater: {
+    says: it => `It is blocked by version ${it.version}, which ${it.why}`,
+    remedy: it => [[it.supersede('the authors can supersede both with %'), it.resume('try again with %')]]
+  },
   notReverted: { remedy: it => [fix(it)] },
   noUpgrade: {
     says: it => `${it.name} has no upgrade from version ${it.running}, which runs here`,

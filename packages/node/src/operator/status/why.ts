@@ -25,6 +25,7 @@ import {
   silentForMs,
   pendingUpdates,
   serviceHaltOf,
+  adviceHere,
   updateAt,
   versionInUse,
   wholeWords,
@@ -194,8 +195,8 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     if (planSkips(state, version).get(earlier) === version && obstacleToApproval(state, version) === undefined)
       return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
-    if (hasFailed || serviceHaltOf(state, earlier) !== undefined)
-      return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release <code> --supersedes ${earlier}\`, or try again with \`instar resume ${earlier}\`.`
+    const cause = hasFailed ? 'has failed here' : serviceHaltOf(state, earlier) && 'is halted'
+    if (cause !== undefined) return adviceHere(state, { code: 'blocksLater', version: earlier, cause }).text
     if (earlier > state.running && reason === undefined && state.walk === undefined)
       return `Version ${earlier} comes first (${wholeWords(progress.reason) ?? phaseWords(progress.phase)}).`
   }
