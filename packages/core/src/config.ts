@@ -38,67 +38,48 @@ export interface PeerConfig {
 }
 
 /** A peer's timeouts, delays and intervals, in milliseconds. */
-export interface Timing {
+export type Timing = Readonly<Record<keyof typeof defaultTiming, number>>
+
+/** The default timeouts, delays and limits. */
+export const defaultTiming = Object.freeze({
   /**
    * Schedules stop waiting for a peer that has been silent for this long. With a lower value, a restart can cost a peer its turn.
    */
-  readonly unreachableAfterMs: number
+  unreachableAfterMs: 2 * 60_000,
   /** The time from a lost connection to the end of the roll call that finds a member silent (§13). Slow lines need a higher value. */
-  readonly lostAfterMs: number
+  lostAfterMs: 30_000,
   /** A peer that is silent for longer than this is forgotten, if it is a stranger, revoked or declared gone. */
-  readonly departedAfterMs: number
+  departedAfterMs: 30 * 86_400_000,
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
-  readonly introduceGraceMs: number
+  introduceGraceMs: 10 * 60_000,
   /**
    * The maximum interval between evaluations of the lifecycle rules. Polling is needed because some changes, such as another peer going
    * silent, produce no event.
    */
-  readonly lookEveryMs: number
-  readonly cleanEveryMs: number
+  lookEveryMs: 30_000,
+  cleanEveryMs: 10 * 60_000,
   /** The pause before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
-  readonly retryMinMs: number
-  readonly retryMaxMs: number
+  retryMinMs: 1_000,
+  retryMaxMs: 5 * 60_000,
   /** A version fails after this many attempts in which its process was killed from outside, as Linux does when memory runs out. */
-  readonly upgradeAttemptsMax: number
+  upgradeAttemptsMax: 5,
   /** When a switch to a new host process begins, running calls get this much time to finish. */
-  readonly drainMs: number
-  readonly loadMs: number
-  readonly transformMs: number
+  drainMs: 10_000,
+  loadMs: 30_000,
+  transformMs: 30 * 60_000,
   /** Multiplies the time limits that a release sets or that are built in, for a slow machine; see time-limits.ts. */
-  readonly limitFactor: number
-  readonly heapMiB: number
+  limitFactor: 1,
+  heapMiB: 512,
   /**
    * A host process whose event loop is blocked for this long is killed and restarted. With a value below one second, a busy machine can be
    * mistaken for a blocked host.
    */
-  readonly stallMs: number
-  /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
-  readonly programSilenceMs: number
-  /** An update of Instar fails if the new release hangs for this long, or reaches no other member in this time. */
-  readonly updateSilenceMs: number
-  /** A host process that uses more memory than this, buffers included, is killed and restarted. */
-  readonly memoryMiB: number
-}
-
-/** The default timeouts, delays and limits. */
-export const defaultTiming: Timing = Object.freeze({
-  unreachableAfterMs: 2 * 60_000,
-  lostAfterMs: 30_000,
-  departedAfterMs: 30 * 86_400_000,
-  introduceGraceMs: 10 * 60_000,
-  lookEveryMs: 30_000,
-  cleanEveryMs: 10 * 60_000,
-  retryMinMs: 1_000,
-  retryMaxMs: 5 * 60_000,
-  upgradeAttemptsMax: 5,
-  drainMs: 10_000,
-  loadMs: 30_000,
-  transformMs: 30 * 60_000,
-  limitFactor: 1,
-  heapMiB: 512,
   stallMs: 10_000,
+  /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
   programSilenceMs: 60_000,
+  /** An update of Instar fails if the new release hangs for this long, or reaches no other member in this time. */
   updateSilenceMs: 120_000,
+  /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   memoryMiB: 1536
 })
 

@@ -18,17 +18,7 @@ export {
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
-export {
-  inSentence,
-  ownWords,
-  reasonCodeOf,
-  reasonOfError,
-  toReason,
-  wholeWords,
-  type FailureCode,
-  type Reason,
-  type Words
-} from './reason.js'
+export { reasonCodeOf, reasonOfError, toReason, wholeWords, type Reason } from './reason.js'
 export { explainingLine } from './explaining-line.js'
 export { flawOfLabels, flawOfPeerName, peerNamePattern, toPeerName, type Labels } from './descriptor/labels.js'
 export {
@@ -87,14 +77,7 @@ export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-calle
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
 export { toIsoEnd, toIsoTime } from './codec/iso-time.js'
-export {
-  isSameJson,
-  maybeParseJson,
-  parseBoundedJson,
-  toCanonicalJson,
-  type Json,
-  type JsonLimits
-} from './codec/json.js'
+export { isSameJson, maybeParseJson, parseBoundedJson, toCanonicalJson, type Json } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
   bundlesOfUpgrade,
@@ -143,10 +126,10 @@ export {
   stopMsDefault
 } from './descriptor/program.js'
 export {
+  channelName,
   peerIdText,
   simulationModels,
   stateKinds,
-  transformKinds,
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
@@ -226,14 +209,7 @@ export {
   type Rollback
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
-export {
-  futureChain,
-  lowestServable,
-  pastChain,
-  pastCodeOf,
-  type ServableChain,
-  type Simulated
-} from './host-plan/servable.js'
+export { futureChain, lowestServable, pastChain, pastCodeOf } from './host-plan/servable.js'
 export { decodeJournal, encodeJournalRecord } from './codec/journal-record.js'
 export {
   comparePhases,
@@ -256,7 +232,7 @@ export { awaitedGroup, groupWords, leftOutWords, limitGate } from './gates/limit
 export { slotViewOf } from './hosting/standing.js'
 export { limitedGroups, type Group } from './roster/slots.js'
 export { healthGate } from './gates/health-gate.js'
-export { gates, namePeers, type GateName, type GateState } from './state/gate.js'
+export { gates, namePeers, type GateState } from './state/gate.js'
 export { nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { isDownWithOld } from './hosting/supervise.js'
@@ -264,7 +240,7 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
-export { pausingPeers, alarmingFailures, isPaused } from './gates/pause.js'
+export { pausingPeers, alarmingFailures } from './gates/pause.js'
 export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
 export {
   guides,
@@ -287,7 +263,7 @@ export { adviceHere, inconclusiveWords, obstacleToApproval, obstacleToOrder } fr
 export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
 export type { OperatorOrder, Remedy } from './problems/remedies.js'
-export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'
+export { carriedStops, lacksConsent, localStopOf, type StoredStops } from './state/local-stops.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt, floorOf, rollbackTargetOf } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'
@@ -314,12 +290,11 @@ export {
   type InconclusiveRehearsal
 } from './health/inconclusive.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf } from './hosting/judged-version.js'
-export { whyInconclusive, isCaught } from './hosting/why-inconclusive.js'
+export { whyInconclusive } from './hosting/why-inconclusive.js'
 export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
-export type { CallFigures, FailedOutgoingCall } from './health/error-rate.js'
+export type { CallFigures, FailedCall, FailedOutgoingCall } from './health/error-rate.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
-export type { FailedCall } from './health/error-rate.js'
 export type { ProbeOutcome } from './health/probes.js'
 export type { Now } from './now.js'
 export {
@@ -338,7 +313,7 @@ export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
 export { createPeerState, hasJoined, type PeerState, type VersionProgress } from './state/state.js'
 export { followsSkip, planSkips, skipReason } from './state/skips.js'
-export { isRollbackRefused, nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
+export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
@@ -363,13 +338,7 @@ export {
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { placeOf } from './roster/roll-out-position.js'
 export { firstOf } from './roster/sorted-list.js'
-export {
-  callsContract,
-  contractIdAt,
-  contractIdOf,
-  versionsWithContract,
-  type CalledClass
-} from './version-log/same-contract.js'
+export { contractIdAt, contractIdOf, versionsWithContract, type CalledClass } from './version-log/same-contract.js'
 export {
   declaresCalls,
   endpointsOpenTo,
@@ -418,8 +387,6 @@ export { newProgress } from './state/turn.js'
 export { isAhead, termsOf } from './state/terms.js'
 
 export { channelPattern, stableChannel } from './descriptor/channel-name.js'
-export { channelName } from './descriptor/fields.js'
-export { hasOwnMigration } from './descriptor/descriptor.js'
 export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/source-versions.js'
 export {
   channelField,
@@ -450,7 +417,6 @@ export {
   readableSteps,
   recordedName,
   sortSteps,
-  stepFilePattern,
   stepOfVersion,
   stepsMax,
   stepWords,

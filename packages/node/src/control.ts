@@ -61,7 +61,7 @@ export type {
   TrustStatus,
   VersionStatus
 } from './operator/schema/status.js'
-export type { FaultReason, GateName, GateReason, VersionReason, Why } from './operator/schema/why.js'
+export type { FaultReason, GateReason, VersionReason, Why } from './operator/schema/why.js'
 export { auditTail, checkAudit, type AuditHead } from '@instar/network/store'
 export { createFirstIdentity } from './storage/first-peer.js'
 export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } from './storage/genesis-seed.js'

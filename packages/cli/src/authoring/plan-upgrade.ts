@@ -43,11 +43,18 @@ import {
   fromOldProblem
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { callerWarnings, neededUpdates, planPaths, runsService, type PathPlan } from '@instar/planner'
+import {
+  callerWarnings,
+  neededUpdates,
+  planPaths,
+  runsService,
+  type PathPlan,
+  type PeerProgress
+} from '@instar/planner'
 import type { TrustState, UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
-import { peerRowsMax } from '../output/status-text.js'
+import { rangeWords, peerRowsMax } from '../output/status-text.js'
 import { sandbox } from './build-schedule.js'
 import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
@@ -200,24 +207,9 @@ function logBefore({ version, network, previous }: Descriptor, known: readonly D
   )
 }
 
-type Known = Pick<
-  PeerStatus['peers'][number],
-  | 'peer'
-  | 'class'
-  | 'channel'
-  | 'groups'
-  | 'labels'
-  | 'running'
-  | 'served'
-  | 'reachable'
-  | 'lastHeardMs'
-  | 'instar'
-  | 'selfUpdate'
-  | 'asks'
-> & {
-  readonly versions: ReadonlyArray<
-    Pick<PeerStatus['versions'][number], 'version' | 'phase' | 'reason'> & { held?: boolean }
-  >
+interface Known extends Omit<PeerProgress, 'versions'> {
+  readonly lastHeardMs: number
+  readonly versions: ReadonlyArray<PeerProgress['versions'][number] & { held?: boolean }>
 }
 
 async function planRollOut(members: readonly Known[], log: VersionLog, init: PlanInit): Promise<RollOutPlan> {
@@ -231,13 +223,10 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
     const found = findLineage(log, name, running)
     const lineage = found && { ...found, ran: [running], channel }
     const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
+    const className = (lineage && classNameAt(log, lineage, version)) ?? name
     // No wave waits for the answer of an operator who asks.
     return {
-      facts: {
-        ...facts,
-        ...defined({ isBlocked: asks }),
-        class: (lineage && classNameAt(log, lineage, version)) ?? name
-      },
+      facts: { ...facts, ...defined({ isBlocked: asks }), class: className },
       upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
     }
   })
@@ -271,11 +260,8 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, reverts }: D
   if (lineage !== undefined && lacksUpgrade(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'
-    const approval =
-      (reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined) ||
-      (reverts !== undefined && peer.asks)
-        ? ["its operator's approval"]
-        : []
+    const losesData = reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined
+    const approval = losesData || (reverts !== undefined && peer.asks) ? ["its operator's approval"] : []
     return { ...place, will, servesBefore: [low, running], servesAfter, blockers: [...approval, ...blockers] }
   }
   if (lineage === undefined || upgrade === undefined)
@@ -337,28 +323,13 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 }
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
-export function peerPlanText(
-  {
-    peers,
-    rollOut,
-    furtherRollOuts = [],
-    paths,
-    stateBytes,
-    blockers,
-    requirements,
-    warnings = [],
-    update
-  }: UpgradePlan,
-  output: Output
-): Lines {
-  if (update !== undefined) return update
+export function peerPlanText(plan: UpgradePlan, output: Output): Lines {
+  const { peers, rollOut, furtherRollOuts = [], paths, stateBytes, blockers, requirements, warnings = [] } = plan
+  if (plan.update !== undefined) return plan.update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
     ...(paths === undefined ? [] : [pathsText(paths, output), '']),
-    output.table(
-      ['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'],
-      shown.map(each => peerRow(each))
-    ),
+    output.table(['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'], shown.map(peerRow)),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
     rollOutText(rollOut, output),
     ...furtherRollOuts.map(each => [
@@ -377,24 +348,16 @@ export function peerPlanText(
 
 function classLines(each: ClassPlan): readonly string[] {
   const { oldClass, newClass, from, bundle, bundleBytes, disk } = each
-  const fetched = `bundle ${bundle.slice(0, 16)}, ${sizeWords(bundleBytes)} to fetch`
+  const source = from === undefined ? '' : ` from version ${from}`
+  const name = `${newClass}${source} (bundle ${bundle.slice(0, 16)}, ${sizeWords(bundleBytes)} to fetch)`
   if (oldClass === undefined)
-    return [
-      `new class ${newClass}${sourceVersionWords(from)} (${fetched}): it runs only on peers that you start with --class ${newClass}`
-    ]
-  return [`${oldClass} → ${newClass}${sourceVersionWords(from)} (${fetched})`, `  disk: ${disk}`]
-}
-
-function sourceVersionWords(from: number | undefined): string {
-  return from === undefined ? '' : ` from version ${from}`
+    return [`new class ${name}: it runs only on peers that you start with --class ${newClass}`]
+  return [`${oldClass} → ${name}`, `  disk: ${disk}`]
 }
 
 function peerRow({ peer, class: name, running, will, servesBefore, servesAfter, blockers }: PeerPlan): string[] {
-  return [shortPeer(peer), name, `v${running}`, will, range(servesBefore), range(servesAfter), blockers.join('; ')]
-}
-
-function range([low, high]: readonly [number, number]): string {
-  return low === high ? `v${low}` : `v${low}–v${high}`
+  const serves = [servesBefore, servesAfter].map(rangeWords)
+  return [shortPeer(peer), name, `v${running}`, will, ...serves, blockers.join('; ')]
 }
 
 /** Formats the upgrade paths as a table, such as `v1 → v3 → v4`. */

@@ -140,7 +140,9 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
 
 function runsWords(status: PeerStatus): string {
   if (!hasService(status)) return 'no service'
-  return status.joined ? `v${status.runs ?? status.running.version}  serves ${served(status.served)}` : 'nothing yet'
+  return status.joined
+    ? `v${status.runs ?? status.running.version}  serves ${rangeWords(status.served)}`
+    : 'nothing yet'
 }
 
 function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerStatus['endpoints']>[number]): string {
@@ -160,16 +162,13 @@ function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string
       : unreachable.map(({ address, error }) => `tried    ${address.replace(/\/p2p\/\w+/g, '')}: ${error}`)
   if (reach === undefined) return tried
   const { relaying, upnpError } = reach
-  return [
-    `reached  ${reachWords(reach)}`,
-    ...(relaying === undefined
-      ? []
-      : [
-          `relays   members: ${relaying.members}, connections: ${relaying.connections}, ${sizeWords(relaying.bytes)} so far`
-        ]),
-    ...(upnpError === undefined ? [] : [`upnp     no port is forwarded: ${upnpError}`]),
-    ...tried
-  ]
+  const lines = [`reached  ${reachWords(reach)}`]
+  if (relaying !== undefined) {
+    const { members, connections, bytes } = relaying
+    lines.push(`relays   members: ${members}, connections: ${connections}, ${sizeWords(bytes)} so far`)
+  }
+  if (upnpError !== undefined) lines.push(`upnp     no port is forwarded: ${upnpError}`)
+  return [...lines, ...tried]
 }
 
 /** Formats the status line that lists the latest callers of an old version. */
@@ -204,17 +203,14 @@ function admissionLines({ admission }: PeerStatus, output: Output): readonly str
   const self = admitted
     ? `this peer is admitted${until}`
     : output.style('red', `this peer is NOT admitted: ${reason ?? ''}`)
+  const { forGood = [], gone = [] } = Object.groupBy(excluded, each =>
+    each.upToEpoch === undefined ? 'forGood' : 'gone'
+  )
   const taken = revoked === 0 ? '' : `, ${plural(revoked, 'certificate')} revoked`
   return [
     `admits   by certificate${taken}; ${self}`,
-    ...excludedLine(
-      'revoked ',
-      excluded.filter(each => each.upToEpoch === undefined)
-    ),
-    ...excludedLine(
-      'gone    ',
-      excluded.filter(each => each.upToEpoch !== undefined)
-    ),
+    ...excludedLine('revoked ', forGood),
+    ...excludedLine('gone    ', gone),
     ...groups.map(
       ({ group, configuration, membersCount, members, limit }) =>
         `group    ${group}, configuration ${configuration}: ${members.map(shortPeer).join(', ')}${membersCount > members.length ? ` and ${membersCount - members.length} more` : ''}; at most ${limit} down at once`
@@ -245,10 +241,12 @@ function versionTable(
   const past = releases
     .filter(({ version }) => status.versions.every(each => each.version !== version))
     .map(({ version, title, stop }) => [`v${version}`, title, '', '', '', '', stop ?? 'not served here'])
+  // An operator's hold has no effect on a committed or retired version, so the table hides it there.
+  const held = output.style('yellow', ' (held)')
   const rows = status.versions.map(each => [
     `v${each.version}`,
     each.title,
-    stateText(each.phase, output) + (each.held && !isSettled(each.phase) ? output.style('yellow', ' (held)') : ''),
+    stateText(each.phase, output) + (each.held && stateOf(each.phase) !== 'committed' ? held : ''),
     durationWords(Math.max(0, nowMs - Date.parse(each.since))),
     each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
     spreadWords(each, status, output),
@@ -276,11 +274,6 @@ function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output):
   return output.table(['BANNED', 'UNTIL', 'REASON'], rows)
 }
 
-/** Whether the version is committed or retired. An operator's hold has no effect on such a version, so the status table hides the hold. */
-function isSettled(phase: Phase): boolean {
-  return phase === 'committed' || phase === 'retired'
-}
-
 export function peerTable(peers: readonly NeighbourStatus[], output: Output, { withIds = false } = {}): Lines {
   if (peers.length === 0) return 'No other peer is known yet.'
   const rows = peers.map(each => [
@@ -289,7 +282,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     each.class,
     each.channel ?? (hasService(each) && peers.some(peer => peer.channel !== undefined) ? stableChannel : ''),
     hasService(each) ? `v${each.runs ?? each.running}` : '',
-    served(each.served),
+    rangeWords(each.served),
     each.versions
       .map(
         ({ version, phase, hasFailed, doubt }) =>
@@ -318,7 +311,8 @@ function reachability(peer: NeighbourStatus, output: Output): string {
   return peer.connected ? heard : `${heard}, not connected`
 }
 
-function served(range: PeerStatus['served']): string {
+/** Formats a range of versions, such as `v1–v3`. */
+export function rangeWords(range: Readonly<PeerStatus['served']>): string {
   if (range === undefined) return 'nothing'
   return range[0] === range[1] ? `v${range[0]}` : `v${range[0]}–v${range[1]}`
 }
@@ -411,10 +405,8 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
     case 'peer': {
       const { peer, running, versions, reachable } = event.peer
       const pending = versions.map(({ version, phase }) => `, v${version} ${stateOf(phase)}`).join('')
-      return output.style(
-        'dim',
-        `peer ${shortPeer(peer)} runs ${hasService(event.peer) ? `v${running}` : 'no service'}${pending}${reachable ? '' : ', unreachable'}`
-      )
+      const runs = hasService(event.peer) ? `v${running}` : 'no service'
+      return output.style('dim', `peer ${shortPeer(peer)} runs ${runs}${pending}${reachable ? '' : ', unreachable'}`)
     }
     case 'problem':
       return output.style('red', `! ${event.problem}`)

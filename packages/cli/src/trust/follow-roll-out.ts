@@ -82,20 +82,12 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       const differences = await differencesAt(peersGetting(log, status, version), version, options, io)
       progress.close()
       const answer = `It waits for consent at ${namePeers(asking)}. Each operator answers with instar peer approve; see instar status ${version}.`
-      io.result(
-        {
-          ...counts,
-          done: true,
-          ...details,
-          ...(asking.length > 0 && { asking }),
-          ...(differences.length > 0 && { differences })
-        },
-        () => [
-          io.style('green', words),
-          differences.map(each => io.style('yellow', each)),
-          asking.length === 0 ? [] : io.style('yellow', answer)
-        ]
-      )
+      const remarks = { ...(asking.length > 0 && { asking }), ...(differences.length > 0 && { differences }) }
+      io.result({ ...counts, done: true, ...details, ...remarks }, () => [
+        io.style('green', words),
+        differences.map(each => io.style('yellow', each)),
+        asking.length === 0 ? [] : io.style('yellow', answer)
+      ])
       return
     }
     await pauseAfter(status)

@@ -153,16 +153,8 @@ export async function recordCertificate(
   ledger: AdmissionLedger,
   atMs: number
 ): Promise<void> {
-  await ledger.record({
-    network,
-    kind: 'certificate',
-    serial,
-    peer,
-    class: name,
-    groups: [...groups],
-    expiresMs: finite(expiresMs),
-    atMs
-  })
+  const terms = { class: name, groups: [...groups], expiresMs: finite(expiresMs) }
+  await ledger.record({ network, kind: 'certificate', serial, peer, ...terms, atMs })
 }
 
 /** Refuses a class name that the network does not have, which is usually a typing error. @throws InstarError BadInput */

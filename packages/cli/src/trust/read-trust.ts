@@ -64,15 +64,9 @@ export async function readAnyTrust(client: ControlClient, nowMs: number): Promis
       throw new InstarError('NotTrusted', `The descriptor of version ${version} cannot be read: ${descriptor.detail}.`)
     return { version, descriptor: descriptor.value, bytes: descriptorBytes, forked }
   })
-  const { network } = state
   const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
-  return {
-    network,
-    log,
-    trusted: { state, freshUntilMs: freshUntilMs(state) },
-    upgrades,
-    lines: explainTrust(state, nowMs)
-  }
+  const trusted = { state, freshUntilMs: freshUntilMs(state) }
+  return { network: state.network, log, trusted, upgrades, lines: explainTrust(state, nowMs) }
 }
 
 /** Checks that this command can build the next version. @throws InstarError ProposalConflict for a fork, OtherRelease */

@@ -5,7 +5,7 @@ import { className } from './fields.js'
 export const stepsMax = 1000
 
 /** The form of a step's file name. */
-export const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
+const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
 
 const fileName = z.string().regex(stepFilePattern)
 const stepName = z.union([fileName, z.string().regex(/^version [1-9]\d{0,6}$/)])

@@ -7,7 +7,7 @@ import { RateLimit } from '../overlay/slow-lines.js'
 import { bundleProtocol, type Copy } from './bundle-messages.js'
 import { BundleServer } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
-import { Download, type FetchLimits, type FetchOptions, type FetchProgress } from './download.js'
+import { defaultFetchLimits, Download, type FetchLimits, type FetchOptions, type FetchProgress } from './download.js'
 import { Provider } from './provider.js'
 import { ProviderRecord } from './provider-record.js'
 
@@ -32,13 +32,6 @@ export interface BundleExchangeInit {
   readonly now?: () => number
   readonly random?: () => number
 }
-
-const defaultFetchLimits: FetchLimits = Object.freeze({
-  providersMax: 6,
-  stallMs: 20_000,
-  slowMs: 2_000,
-  backoffMs: Object.freeze([200, 5_000] as const)
-})
 
 /** A download on request ends if the request is not repeated for this long. */
 const requestLastsMs = 60_000
@@ -138,21 +131,14 @@ export class BundleExchange {
 
   #copy(bundle: string): Copy {
     const failure = defined({ reason: this.#requested.get(bundle)?.failure })
-    const { isStalled: _, ...progress } = this.#downloads.get(bundle)?.download.progress() ?? {
-      done: 0,
-      isStalled: false
-    }
+    const download = this.#downloads.get(bundle)?.download
+    const { isStalled: _, ...progress } = download?.progress() ?? { done: 0, isStalled: false }
     return { complete: this.#init.store.has(bundle), ...progress, ...failure }
   }
 
   #connect(peer: string, onBytes?: (bytes: number) => void): Provider {
-    return new Provider({
-      overlay: this.#init.overlay,
-      peer,
-      stallMs: this.#limits.stallMs,
-      pass: this.#init.pass?.(),
-      onBytes
-    })
+    const { overlay, pass } = this.#init
+    return new Provider({ overlay, peer, stallMs: this.#limits.stallMs, pass: pass?.(), onBytes })
   }
 
   #begin(bundle: string) {

@@ -164,10 +164,8 @@ export class BundleStore {
   }
 
   /** Returns the manifest of an unfinished download, so that it need not be fetched again. */
-  partialManifest(bundle: string): Promise<Uint8Array | undefined> {
-    return bundlePattern.test(bundle)
-      ? readIfThere(join(this.#partials, bundle, 'manifest.json'))
-      : Promise.resolve(undefined)
+  async partialManifest(bundle: string): Promise<Uint8Array | undefined> {
+    return bundlePattern.test(bundle) ? readIfThere(join(this.#partials, bundle, 'manifest.json')) : undefined
   }
 
   /** Returns the ids of all bundles on disk, including unfinished downloads. */
@@ -216,18 +214,11 @@ export class BundleStore {
       await found.unshare().catch(unreadable(bundle))
     }
     const flaw = await found.flaw().catch(unreadable(bundle))
-    if (flaw !== undefined) {
-      // A concurrent check may have found the damage first.
-      if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
-      throw new InstarError(
-        'BundleUnavailable',
-        `The bundle ${bundle} was damaged on disk (${flaw}): it is fetched again.`,
-        {
-          detail: { bundle }
-        }
-      )
-    }
-    return found
+    if (flaw === undefined) return found
+    // A concurrent check may have found the damage first.
+    if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
+    const message = `The bundle ${bundle} was damaged on disk (${flaw}): it is fetched again.`
+    throw new InstarError('BundleUnavailable', message, { detail: { bundle } })
   }
 
   /** Renames the folder before deleting it, so that a crash during the deletion cannot leave a partial bundle that looks complete. */

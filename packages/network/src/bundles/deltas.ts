@@ -111,10 +111,8 @@ async function packChanges(changes: readonly Change[], job: Job): Promise<void> 
     const delta = await maybePackDelta(group, job)
     if (delta !== undefined) {
       // The next group probably shrinks like this one. If this delta is too large, its chunks are packed again in a smaller group.
-      bytesMax = Math.min(
-        deltaBytesMax,
-        (0.75 * bytesOf(group.map(({ ref }) => ref)) * pieceBytesMax) / delta.byteLength
-      )
+      const plainBytes = bytesOf(group.map(({ ref }) => ref))
+      bytesMax = Math.min(deltaBytesMax, (0.75 * plainBytes * pieceBytesMax) / delta.byteLength)
       if (delta.byteLength > pieceBytesMax) continue
       await job.target.deltas.add(delta)
     }

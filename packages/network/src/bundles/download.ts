@@ -21,14 +21,17 @@ export interface FetchOptions {
   readonly signal: AbortSignal
 }
 
-export interface FetchLimits {
-  readonly providersMax: number
+/** The limits of each download, unless a test lowers them. */
+export const defaultFetchLimits = {
+  providersMax: 6,
   /** If a peer sends almost nothing for this long, it loses its place. */
-  readonly stallMs: number
+  stallMs: 20_000,
   /** If a peer sends nothing for this long, an idle peer is also asked for its chunks. */
-  readonly slowMs: number
-  readonly backoffMs: readonly [first: number, last: number]
+  slowMs: 2_000,
+  backoffMs: [200, 5_000] as readonly [first: number, last: number]
 }
+
+export type FetchLimits = Readonly<typeof defaultFetchLimits>
 
 /** The progress of a download. `isStalled` says that no data has arrived for so long that an operator should look. */
 export type FetchProgress = Omit<Copy, 'complete'> & { readonly isStalled: boolean }

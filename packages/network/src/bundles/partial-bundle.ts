@@ -161,8 +161,7 @@ export class PartialBundle implements HeldBundle {
   /** Completes the download. After an error it can be called again, for example when the disk has space again. */
   async #moveIntoPlace(): Promise<void> {
     const { manifest, partials, directory, onFinished } = this.#init
-    const { bundle } = this
-    const folder = this.folder
+    const { bundle, folder } = this
     const { verified } = this.#layout
     // The disk works while the processor verifies. A flaw counts before a failed sync, which a missing file would also cause.
     const synced = Promise.all([syncTree(folder), this.#earlySync])

@@ -51,11 +51,8 @@ export class Provider {
       .then(
         stream => {
           const limits = { frameBytesMax: bundleFrameBytesMax, stallMs }
-          const channel = new Channel({
-            transport: new Libp2pTransport(stream, 'memory'),
-            name: `bundles of ${peer}`,
-            limits
-          })
+          const transport = new Libp2pTransport(stream, 'memory')
+          const channel = new Channel({ transport, name: `bundles of ${peer}`, limits })
           stream.addEventListener('message', ({ data }) => {
             this.heardMs = performance.now()
             init.onBytes?.(data.byteLength)
@@ -75,11 +72,22 @@ export class Provider {
     return !this.#closed.signal.aborted
   }
 
-  manifest(bundle: string): Promise<Uint8Array | undefined> {
-    return joinManifest(bundle, async part => {
-      const packed = await this.#request({ ask: 'manifest', bundle, part })
-      return packed && decompress(packed, manifestPartBytes)
-    })
+  /** Requests the parts of a manifest one after the other, up to the size limit of a manifest. */
+  async manifest(bundle: string): Promise<Uint8Array | undefined> {
+    const parts: Uint8Array[] = []
+    while (parts.length * manifestPartBytes < manifestBytesMax) {
+      const packed = await this.#request({ ask: 'manifest', bundle, part: parts.length })
+      const part = packed && (await decompress(packed, manifestPartBytes))
+      if (part === undefined) {
+        // No further part came: either the manifest is complete or the transfer was interrupted. If the hash is wrong, assume an interruption
+        // and do not blame the sender.
+        const bytes = Buffer.concat(parts)
+        return sha256(bytes) === bundle ? bytes : undefined
+      }
+      parts.push(part)
+      if (part.byteLength !== manifestPartBytes) break
+    }
+    return Buffer.concat(parts)
   }
 
   async offer(bundle: string, wanted: readonly number[], takesDelta: boolean): Promise<Offer | undefined> {
@@ -123,24 +131,4 @@ export class Provider {
     }
     return undefined
   }
-}
-
-/** Requests the parts of a manifest one after the other, up to the size limit of a manifest. */
-async function joinManifest(
-  bundle: string,
-  ask: (part: number) => Promise<Uint8Array | undefined>
-): Promise<Uint8Array | undefined> {
-  const parts: Uint8Array[] = []
-  while (parts.length * manifestPartBytes < manifestBytesMax) {
-    const part = await ask(parts.length)
-    if (part === undefined) {
-      // No further part came: either the manifest is complete or the transfer was interrupted. If the hash is wrong, assume an interruption
-      // and do not blame the sender.
-      const bytes = Buffer.concat(parts)
-      return sha256(bytes) === bundle ? bytes : undefined
-    }
-    parts.push(part)
-    if (part.byteLength !== manifestPartBytes) break
-  }
-  return Buffer.concat(parts)
 }

@@ -82,13 +82,8 @@ export class StoredBundle {
     if (manifest === undefined || this.#held !== undefined) return this.#held
     const { folder } = this
     const chunks = manifest.files.flatMap(chunksOf)
-    return (this.#held = {
-      bundle: this.#id,
-      folder,
-      chunks,
-      deltas: new Deltas(folder),
-      holds: chunk => chunk < chunks.length
-    })
+    const holds = (chunk: number): boolean => chunk < chunks.length
+    return (this.#held = { bundle: this.#id, folder, chunks, deltas: new Deltas(folder), holds })
   }
 
   /** Ends the sharing of files with other bundles. Only the first call does any work. */

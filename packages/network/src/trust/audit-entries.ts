@@ -1,6 +1,5 @@
 import { defined } from '@instar/core'
-import type { TrustFact, TrustState } from '@instar/signer'
-import { trustedUpgrades } from '@instar/signer'
+import { trustedUpgrades, type TrustFact, type TrustState } from '@instar/signer'
 import type { AuditEntry } from '../store/audit-line.js'
 
 const prefixLength = 16

@@ -171,10 +171,8 @@ export class TrustService {
   #assertNewest(set: number): void {
     const { setAtStart } = this.#init.audit
     if (set >= setAtStart) return
-    throw damagedTrust(`the audit log names trusted set ${setAtStart}, but the store has set ${set}`, {
-      stored: set,
-      audited: setAtStart
-    })
+    const detail = { stored: set, audited: setAtStart }
+    throw damagedTrust(`the audit log names trusted set ${setAtStart}, but the store has set ${set}`, detail)
   }
 
   /** Adds the missing audit entry if the peer crashed between storing new documents and logging them. */
@@ -190,10 +188,8 @@ export class TrustService {
 
   #restore(stored: StoredTrust): void {
     // Verify all documents again, because the files may have been tampered with.
-    this.#trusted = restoreTrust(
-      this.#init.network,
-      stored.documents.map(each => each.bytes)
-    )
+    const documents = stored.documents.map(each => each.bytes)
+    this.#trusted = restoreTrust(this.#init.network, documents)
     const kept = new Set(documentsOf(this.#trusted).map(({ info }) => info.hash))
     const dropped = stored.documents.find(each => !kept.has(each.hash))
     if (dropped !== undefined)

@@ -113,11 +113,7 @@ function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const before = classesAt(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
   return before.flatMap(called => {
     const old = `The old ${oldClass} calls ${contractWords(called)}`
-    if (
-      !calls.some(({ className, version }) =>
-        isOfClass(log, { class: className, running: { version } }, called.className)
-      )
-    )
+    if (!calls.some(each => isOfClass(log, { class: each.className, running: each }, called.className)))
       return `${old}, but the new ${newClass} declares no contract of that class. If it still calls one, add it to \`calls\`.`
     if (past === 'twin' && !simulationCalls.some(each => contractIdOf(log, each) === contractIdOf(log, called)))
       return `${old}, but its twin does not declare that contract. Pass the old class as \`from\`.`

@@ -48,12 +48,8 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
       answer: { reads: [sourceVersion] }
     }))
     const notes = [...hints, ...untriedHints(promoted, knowledge), ...draft.hints]
-    return checkDraft(
-      { ...draft, hints: notes },
-      [...ofFixes, ...ofTransforms, ...stepQuestions(draft.log, choices)],
-      choices,
-      status
-    )
+    const questions = [...ofFixes, ...ofTransforms, ...stepQuestions(draft.log, choices)]
+    return checkDraft({ ...draft, hints: notes }, questions, choices, status)
   })
 }
 
@@ -116,11 +112,8 @@ function assertSound(version: number, { log, status }: Knowledge): void {
 function untriedHints(version: number, { log, status }: Knowledge): string[] {
   const ran = admittedPeersOf(status).filter(each => each.running >= version && getsVersion(log, each, version))
   if (ran.some(each => each.floor >= version && each.untested !== version)) return []
-  return [
-    ran.length === 0
-      ? `NO peer has run version ${version} yet.`
-      : `Version ${version} has NOT passed a trial with real calls yet.`
-  ]
+  if (ran.length === 0) return [`NO peer has run version ${version} yet.`]
+  return [`Version ${version} has NOT passed a trial with real calls yet.`]
 }
 
 /** Asks about each channel whose newest release the promotion would take away. @throws InstarError BadInput if no answer would help */
@@ -143,11 +136,8 @@ function fixQuestions(
         `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
       )
     const release = serviceVersionAt(log, base)
-    if (
-      answered.includes(base) ||
-      [release, promotedVersionOf(log, release)].some(each => ancestry.includes(each ?? 0))
-    )
-      return []
+    const isContained = [release, promotedVersionOf(log, release)].some(each => ancestry.includes(each ?? 0))
+    if (answered.includes(base) || isContained) return []
     return {
       text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion TAKES AWAY the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,
       answer: { reads: [base] }

@@ -141,12 +141,8 @@ function revertDataAt(log: VersionLog, name: string, version: number, place: Pla
 }
 
 function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnPath, members: readonly PeerProgress[]): void {
-  if (
-    on === 'snapshot' &&
-    members.some(
-      ({ running, reachable }) => reachable && running > place.mainBase && updateAt(log, running) !== undefined
-    )
-  )
+  const upgraded = members.filter(each => each.reachable && each.running > place.mainBase)
+  if (on === 'snapshot' && upgraded.some(each => updateAt(log, each.running) !== undefined))
     throw new InstarError(
       'BadInput',
       `--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`

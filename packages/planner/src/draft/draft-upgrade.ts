@@ -22,6 +22,7 @@ import {
   stepsAt,
   toIsoEnd,
   traitsOf,
+  unlessCode,
   updateAt,
   withRuntime,
   type ClassUpgrade,
@@ -161,13 +162,9 @@ function withWholeUpgrades(built: readonly BuiltUpgrade[], { log, place }: Upgra
     each => each !== mainBase && !supersedes.includes(each)
   )
   const partial = versionsWithoutUpgrade(built, log, mainBase, others)
-  const needed = partial.find(
-    sourceVersion =>
-      parentsOfPlace(place).includes(sourceVersion) ||
-      built.some(
-        each => each.sourceVersion === sourceVersion && each.module.from === sourceVersion && isChosen(each.module)
-      )
-  )
+  const chosen = built.filter(each => each.module.from === each.sourceVersion && isChosen(each.module))
+  const required = [...parentsOfPlace(place), ...chosen.map(each => each.sourceVersion)]
+  const needed = partial.find(each => required.includes(each))
   if (needed === undefined) return built.filter(each => !partial.includes(each.sourceVersion))
   throw new InstarError(
     'BadInput',
@@ -274,10 +271,7 @@ async function isInstalled(
   const { oldContract, contract } = facts
   const name = [oldContract?.name, contract.name].find(each => classesAt(log, sourceVersion).has(each ?? ''))
   if (oldContract === undefined || name === undefined) return false
-  const running = await published.at(name, sourceVersion).catch((thrown: unknown) => {
-    if (thrown instanceof InstarError && thrown.code === 'BundleUnavailable') return undefined
-    throw thrown
-  })
+  const running = await published.at(name, sourceVersion).catch(unlessCode('BundleUnavailable'))
   if (running === undefined) return false
   const { difference } = compareContracts(running.facts.contract, oldContract)
   if (difference === undefined) return false
@@ -301,11 +295,8 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
       'BadInput',
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
-  const steps = stepsToRun(
-    built,
-    stated.find(each => each.className === newClass),
-    init.log
-  )
+  const ofClass = stated.find(each => each.className === newClass)
+  const steps = stepsToRun(built, ofClass, init.log)
   // The `exact` of a revert is only its default.
   const rollback = rollbackModeOf(change, init.reverts !== undefined && steps.length > 0 ? undefined : init.back, steps)
   assertStillSupported(module.source, { ...change.fields, ...rollback }, before)

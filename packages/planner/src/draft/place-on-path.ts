@@ -50,15 +50,10 @@ export function placeAfter(
 ): PlaceOnPath {
   const entries = Object.entries(bases)
   const mainBase = entries[0]?.[1] ?? log.length
-  if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel))
-    return {
-      mainBase,
-      supersedes: log
-        .slice(mainBase)
-        .map(each => each.version)
-        .reverse(),
-      includes: []
-    }
+  if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel)) {
+    const later = log.slice(mainBase).map(each => each.version)
+    return { mainBase, supersedes: later.reverse(), includes: [] }
+  }
   const left = entries.flatMap(([channel, base]) => upgradePathOf(log, channel).filter(each => each > base))
   // Peers can still run what those versions have superseded.
   const all = new Set(left.flatMap(each => [each, ...entryOf(log, each).descriptor.supersedes]))

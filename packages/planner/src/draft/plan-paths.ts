@@ -13,6 +13,7 @@ import {
   upgradePathOf,
   type VersionLog
 } from '@instar/core'
+import type { PeerProgress } from '../roll-out/roll-out.js'
 
 /** The upgrade path of the members of one channel that run the same version. A channel without members has the upgrade path of a newcomer. */
 export interface PathPlan {
@@ -25,10 +26,7 @@ export interface PathPlan {
   readonly hasNoPath?: true
 }
 
-interface Member {
-  readonly channel?: string | undefined
-  readonly running: number
-}
+type Member = Pick<PeerProgress, 'channel' | 'running'>
 
 /** Lists the upgrade paths in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
 export function planPaths(log: VersionLog, members: readonly Member[]): PathPlan[] | undefined {

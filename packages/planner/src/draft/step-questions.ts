@@ -69,10 +69,8 @@ function renamingQuestion(
     .flatMap(old => {
       const beside = records.filter(each => each.has(recordedName(names, old)))
       return open
-        .filter(
-          name =>
-            present.includes(recordedName(steps, name)) && !beside.some(each => each.has(recordedName(steps, name)))
-        )
+        .filter(name => present.includes(recordedName(steps, name)))
+        .filter(name => !beside.some(each => each.has(recordedName(steps, name))))
         .map(name => ({ name, old, isSame: earlier.some(each => each.files[old] === steps.files[name]) }))
     })
     .filter(each => each.isSame || last.includes(each.old))

@@ -27,19 +27,17 @@ export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<Rep
 
 /** Returns the steps of the release that has these files. @throws InstarError BadInput */
 export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, sources: StepSources): Steps {
-  const { log, status, place, reads = [], builtOn = parentsOfPlace(place) } = sources
+  const parents = parentsOfPlace(sources.place)
+  const { log, status, place, reads = [], builtOn = parents } = sources
   if (lineage === undefined) return { files, gone: [], accepted: [], had: {} }
   const at = (version: number): Steps => stepsAt(log, lineage, version)
   const earlier = log.map(each => at(each.version))
   const { [otherSteps]: _, ...answers } = sources.had ?? {}
   const names = { had: recordedNamesOf(files, earlier, answers) }
   // Where channels meet, `--reads` says that the code lacks the changes of one of them.
-  const onlyRead = parentsOfPlace(place).filter(each => reads.includes(each))
+  const onlyRead = parents.filter(each => reads.includes(each))
   const gone = builtOn
-    .filter(
-      each =>
-        !isReverted(status, each) && (!onlyRead.includes(each) || onlyRead.length === parentsOfPlace(place).length)
-    )
+    .filter(each => !isReverted(status, each) && (!onlyRead.includes(each) || onlyRead.length === parents.length))
     .flatMap(version => {
       // The folder of a repair says which files of the bad release it keeps. It cannot say that of the files that were gone before.
       const needed = place.supersedes.includes(version)
@@ -55,7 +53,7 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
   )
   const steps = { files, gone: sortSteps(gone), accepted: [], had: Object.fromEntries(had) }
   const needed = new Set(leastRecord(steps))
-  const readable = [...parentsOfPlace(place), ...reads].map(at).flatMap(readableSteps)
+  const readable = [...parents, ...reads].map(at).flatMap(readableSteps)
   return { ...steps, accepted: sortSteps(readable).filter(each => !needed.has(each)) }
 }
 
@@ -87,11 +85,6 @@ export async function publishedCodeAt(
   const { builtProgram, ...module } = await published.at(className, version)
   const lineage = findLineage(log, className, version)
   const files = Object.entries((lineage && stepsAt(log, lineage, version).files) ?? {})
-  return {
-    ...module,
-    builtProgram: builtProgram && {
-      ...builtProgram,
-      steps: Object.fromEntries(files.filter(([name]) => isStepFile(name)))
-    }
-  }
+  const steps = Object.fromEntries(files.filter(([name]) => isStepFile(name)))
+  return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }

@@ -42,12 +42,8 @@ export function assertTransformIsForStable(log: VersionLog): void {
   const { descriptor } = entryOf(log, log.length)
   const hasTransform = (version: number): boolean =>
     transformsAfter(log, baseOf(descriptor), [version]).includes(version)
-  if (
-    channelsOf(descriptor).includes(stableChannel) ||
-    !hasTransform(log.length) ||
-    descriptor.supersedes.some(hasTransform)
-  )
-    return
+  if (channelsOf(descriptor).includes(stableChannel)) return
+  if (!hasTransform(log.length) || descriptor.supersedes.some(hasTransform)) return
   throw new InstarError(
     'BadInput',
     `Only a release that is also for the channel ${stableChannel} can bring a transform: add ${stableChannel} to --channel${descriptor.classes.some(each => each.program) ? ', or write it as a step in `migrations`' : ''}.`
@@ -89,19 +85,13 @@ export function undecidedSourceVersions(
       }
     if (!compatible || transform === 'none') return []
     const { reverts, classes: before } = entryOf(log, sourceVersion).descriptor
+    const reverted = before.map(each => sourceVersionOf(each, sourceVersion))
     const [had] =
       reverts === undefined
         ? parents.flatMap(each => transformsAfter(log, each, [sourceVersion]))
-        : transformsAfter(
-            log,
-            sourceVersion,
-            before.map(each => sourceVersionOf(each, sourceVersion))
-          )
-    return had === undefined
-      ? []
-      : {
-          sourceVersion,
-          cause: `Peers with version ${sourceVersion} may have had the transform of version ${had}, which this release could repeat.`
-        }
+        : transformsAfter(log, sourceVersion, reverted)
+    if (had === undefined) return []
+    const cause = `Peers with version ${sourceVersion} may have had the transform of version ${had}, which this release could repeat.`
+    return { sourceVersion, cause }
   })
 }

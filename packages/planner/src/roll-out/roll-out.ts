@@ -21,23 +21,9 @@ import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 // These functions read from a peer's status how far the published versions have come, and what that means for the next version.
 
 /** The progress of one peer, in the form in which peers announce it. */
-export type PeerProgress = Pick<
-  NeighbourStatus,
-  | 'peer'
-  | 'class'
-  | 'channel'
-  | 'running'
-  | 'floor'
-  | 'served'
-  | 'versions'
-  | 'reachable'
-  | 'untested'
-  | 'extraSteps'
-  | 'differences'
-  | 'asks'
-  | 'instar'
-  | 'selfUpdate'
-> & { readonly lastHeardMs?: number }
+export type PeerProgress = Omit<NeighbourStatus, 'lastHeardMs' | 'connected' | 'admitted'> & {
+  readonly lastHeardMs?: number
+}
 
 /** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */
 export function runsService(status: PeerStatus): boolean {

@@ -1,4 +1,4 @@
-import { downloadWords, encodeTicket } from '@instar/core'
+import { defined, downloadWords, encodeTicket } from '@instar/core'
 import type { Rpc } from '@instar/gateway'
 import type { ClassDriver, FaultRecord } from '@instar/host'
 import type { ProgramOutput } from '@instar/program'
@@ -22,7 +22,6 @@ import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailOf } from './log.js'
 import { type PeerConfiguration, fixedChannelError } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
-import { toOverrides } from '../schema/policy-schema.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
 import { pageOfPeers, shownNames, withNames } from '../status/known-peers.js'
@@ -198,7 +197,7 @@ export class PeerController {
     const { fixedChannel } = this.#init.engine.state.config
     if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
       throw fixedChannelError(fixedChannel)
-    this.#init.engine.input({ fact: 'policy', set: toOverrides(set), unset })
+    this.#init.engine.input({ fact: 'policy', set: defined(set), unset })
     await this.#init.engine.kept()
     return this.policy()
   }

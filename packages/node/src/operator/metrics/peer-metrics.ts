@@ -6,7 +6,7 @@ import type { RetryCounters } from '@instar/rpc'
 import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from '@prometheus-io/client'
-import type { ExpiryStatus, PeerCounts } from '../schema/status.js'
+import type { ExpiryStatus, PeerStatus } from '../schema/status.js'
 
 export interface MetricsInit {
   readonly state: () => Readonly<PeerState>
@@ -18,11 +18,8 @@ export interface MetricsInit {
 }
 
 /** The peer's own verdicts, as its status shows them. Alert rules read these, and so need not repeat the peer's rules. */
-export interface Condition {
-  readonly expiries: readonly ExpiryStatus[]
-  readonly problems: readonly string[]
-  readonly peerCounts: PeerCounts
-  readonly host: { readonly crashLoop?: string | undefined; readonly unready?: string | undefined }
+export interface Condition extends Pick<PeerStatus, 'expiries' | 'problems' | 'peerCounts'> {
+  readonly host: Pick<PeerStatus['host'], 'crashLoop' | 'unready'>
   readonly pausedVersions: readonly number[]
 }
 

@@ -50,12 +50,7 @@ const fileSchema = z.array(
 
 type Step = [atMs: number, kind: StepKind, running: number, detail: string]
 
-interface Release {
-  readonly version: number
-  readonly chainId: string
-  readonly signedBy: string[]
-  readonly peers: Map<string, Step[]>
-}
+type Release = Readonly<Omit<z.infer<typeof fileSchema>[number], 'peers'> & { peers: Map<string, Step[]> }>
 
 /** Where a version stands at one peer. */
 export interface VersionAtPeer {

@@ -98,14 +98,12 @@ export function overviewOf(knowledge: Knowledge): Overview {
   )
   const releases = state.log.toReversed().map(({ version, descriptor, descriptor: { title, createdAt, instar } }) => ({
     ...channelsShown(descriptor),
-    ...{
-      version,
-      title,
-      createdAt,
-      runBy: instar
-        ? members.filter(each => each.announced.instar === instar.release).length
-        : (runners.get(version)?.length ?? 0)
-    },
+    version,
+    title,
+    createdAt,
+    runBy: instar
+      ? members.filter(each => each.announced.instar === instar.release).length
+      : (runners.get(version)?.length ?? 0),
     ...defined({ stop: stopWords(state, version) })
   }))
   const isOwn = ({ version }: { version: number }): boolean =>
@@ -114,19 +112,12 @@ export function overviewOf(knowledge: Knowledge): Overview {
   const rest = { releases, reached: reachWords(status.reach), ...defined({ newest }) }
   if (!status.joined) return { summary: 'This peer has not joined the network yet.', level: 'bad', ...rest }
   const version = newest ?? status.newest
-  const { outcome, summary } = outcomeOf(
-    state,
-    rowsOf(knowledge, inOwnChannel(state, members, version), version),
-    version
-  )
+  const { outcome, summary } = outcomeInOwnChannel(knowledge, members, version)
   if (outcome === 'paused' || outcome === 'stopped') return { summary, level: 'bad', ...rest }
   const { length } = status.problems
   if (length === 0) return { summary, level: outcome === 'complete' ? 'good' : 'busy', ...rest }
-  return {
-    summary: summary.replace(/\.$/, `, but this peer reports ${plural(length, 'problem')}.`),
-    level: 'bad',
-    ...rest
-  }
+  const ending = `, but this peer reports ${plural(length, 'problem')}.`
+  return { summary: summary.replace(/\.$/, ending), level: 'bad', ...rest }
 }
 
 /** Returns the versions whose roll-out is paused because of failures or inconclusive results. */
@@ -139,11 +130,7 @@ export function pausedVersions(knowledge: Knowledge): number[] {
   return state.log
     .slice(Math.max(1, floor - 1))
     .map(({ version }) => version)
-    .filter(
-      version =>
-        outcomeOf(state, rowsOf(knowledge, inOwnChannel(state, members, version), version), version).outcome ===
-        'paused'
-    )
+    .filter(version => outcomeInOwnChannel(knowledge, members, version).outcome === 'paused')
 }
 
 function channelsShown(descriptor: Descriptor): { channels?: string[] } {
@@ -151,10 +138,11 @@ function channelsShown(descriptor: Descriptor): { channels?: string[] } {
 }
 
 /** The trouble of another channel is no alarm for this peer's operator. */
-function inOwnChannel(state: Readonly<PeerState>, members: readonly Member[], version: number): readonly Member[] {
-  return members.filter(
-    ({ announced }) => updateAt(state.log, version) !== undefined || isOfOwnChannel(state, announced)
-  )
+function outcomeInOwnChannel(knowledge: Knowledge, members: readonly Member[], version: number) {
+  const { state } = knowledge
+  const isUpdate = updateAt(state.log, version) !== undefined
+  const own = members.filter(({ announced }) => isUpdate || isOfOwnChannel(state, announced))
+  return outcomeOf(state, rowsOf(knowledge, own, version), version)
 }
 
 /** Returns this peer and the admitted peers. Announcements of other peers do not count (R21). */
@@ -180,14 +168,12 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
       const first = state === 'waiting' ? versionInFront(announced, version) : undefined
       const behind = first && `version ${first.version} comes first (${detailOf(first) ?? phaseWords(first.phase)})`
       return {
-        ...{
-          peer,
-          announced,
-          class: announced.class,
-          running: versionInUse(log, announced.running.version, announced.instar),
-          state,
-          reachable
-        },
+        peer,
+        announced,
+        class: announced.class,
+        running: versionInUse(log, announced.running.version, announced.instar),
+        state,
+        reachable,
         sinceMs: history.movedMs(peer, version),
         ...defined({
           channel: announced.channel,
@@ -310,10 +296,7 @@ function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['
   return classes
     .filter(each => each.oldClass !== undefined)
     .map(upgrade => {
-      const words = upgradeWords(upgrade, {
-        old: `version ${sourceVersionOf(upgrade, version)}`,
-        new: `version ${version}`
-      })
-      return row(upgrade.newClass, upgrade.schedule, words)
+      const names = { old: `version ${sourceVersionOf(upgrade, version)}`, new: `version ${version}` }
+      return row(upgrade.newClass, upgrade.schedule, upgradeWords(upgrade, names))
     })
 }

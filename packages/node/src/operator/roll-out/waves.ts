@@ -1,4 +1,5 @@
 import {
+  defined,
   caughtUpMsOf,
   comparePhases,
   entryOf,
@@ -54,10 +55,7 @@ export function wavesOf(
   }
   const byUpgrade = Map.groupBy(participants, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
-    return (
-      lineage &&
-      upgradeAt(log, announced.channel === undefined ? lineage : { ...lineage, channel: announced.channel }, version)
-    )
+    return lineage && upgradeAt(log, { ...lineage, ...defined({ channel: announced.channel }) }, version)
   })
   // Each channel has its own waves.
   const rollOuts = [...byUpgrade].flatMap(([upgrade, all]) =>
@@ -69,19 +67,8 @@ export function wavesOf(
     const waves = sortIntoWaves(upgradeOrderOf(upgrade.schedule.strategy), peers)
     for (const [index, wave] of waves.entries()) for (const { peer } of wave) indexes.set(peer, index)
     const groups = limitedGroups(slots.signed, traitsOf(upgrade).isReplicated ? members.map(each => each.peer) : [])
-    endMs = Math.max(
-      endMs,
-      endOf(
-        waves,
-        upgrade,
-        groups,
-        nowMs +
-          introductionMs(
-            upgrade,
-            peers.filter(each => each.status !== 'late')
-          )
-      )
-    )
+    const punctual = peers.filter(each => each.status !== 'late')
+    endMs = Math.max(endMs, endOf(waves, upgrade, groups, nowMs + introductionMs(upgrade, punctual)))
   }
   return { indexes, endMs }
 }

@@ -1,4 +1,4 @@
-import { defaultPolicy, weekdays, type LocalPolicy, type PolicyOverrides, channelName } from '@instar/core'
+import { defined, defaultPolicy, weekdays, type LocalPolicy, channelName } from '@instar/core'
 import * as z from 'zod'
 
 const timeOfDay = /^([01]\d|2[0-3]):[0-5]\d$/
@@ -64,16 +64,7 @@ export const policyFieldSchema = z.enum(Object.keys(fields) as Array<keyof typeo
 
 /** Returns the policy of a configuration file, with the defaults for missing rules. */
 export function filePolicy(file: z.output<typeof policyFileSchema>): LocalPolicy {
-  return Object.freeze({ ...defaultPolicy, ...definedOnly(file) })
-}
-
-/** Converts changes to the form that the core needs. */
-export function toOverrides(set: z.output<typeof policyOverridesSchema>): PolicyOverrides {
-  return definedOnly(set)
-}
-
-function definedOnly(fields: object): object {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
+  return Object.freeze({ ...defaultPolicy, ...defined(file) })
 }
 
 export function isTimeZone(name: string): boolean {

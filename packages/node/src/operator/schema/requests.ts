@@ -1,8 +1,7 @@
-import { inconclusiveRehearsals, type Json } from '@instar/core'
+import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
-import { replaySchema } from './replay.js'
-import { roundTripSchema } from './round-trip.js'
+import { overlapFields, programTestFields, replaySchema } from './rehearsal.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -51,15 +50,9 @@ export const rehearsalSchema = z.object({
     })
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
-  doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
-  skipped: z
-    .string()
-    .optional()
-    .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
-  roundTrip: roundTripSchema.optional(),
+  ...programTestFields,
   replay: replaySchema.optional(),
-  overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
-  whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.'),
+  ...overlapFields,
   unread: z
     .array(z.string())
     .describe(

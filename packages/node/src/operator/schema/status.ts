@@ -1,8 +1,6 @@
-import { phases, inconclusiveRehearsals } from '@instar/core'
+import { phases } from '@instar/core'
 import { trialReportSchema } from './trial.js'
-import { programLimitsSchema } from './program-limits.js'
-import { replaySchema } from './replay.js'
-import { roundTripSchema } from './round-trip.js'
+import { overlapFields, programTestFields, replaySchema } from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
 import { problemSchema } from './problem.js'
@@ -111,14 +109,8 @@ const versionStatusSchema = z.object({
       files: count,
       bytesBefore: count,
       bytesAfter: count,
-      doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
-      skipped: z
-        .string()
-        .optional()
-        .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
-      roundTrip: roundTripSchema.optional(),
-      overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
-      whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.'),
+      ...programTestFields,
+      ...overlapFields,
       diskBytes: count.describe('The disk space that the upgrade needs in addition to the current state.')
     })
     .optional()
@@ -207,6 +199,19 @@ const endpointSchema = z.object({
   listeners: z.array(z.string()).describe('The URLs at which the peer accepts callers for this endpoint.')
 })
 
+const enforcement = {
+  enforced: z.boolean(),
+  reason: z.string().optional().describe('Why the kernel does not enforce it.')
+}
+const limit = z
+  .object({ max: z.number(), ...enforcement })
+  .optional()
+  .describe('Absent if the operator has set no limit.')
+
+const programLimitsSchema = z
+  .object({ memoryMiB: limit, cpus: limit, noNewPrivileges: z.object(enforcement) })
+  .describe('The restrictions of each program and migration. Present if the peer allows programs.')
+
 const expirySchema = z.object({
   kind: z.enum(['document', 'timestamp', 'token', 'member']),
   name: z.string().describe('The role of the document, the name of the token, or the id of the member.'),
@@ -268,6 +273,16 @@ const differences = z
   .optional()
   .describe('What the last replay has found, in one clause. Other peers announce only the kinds.')
 
+const updateFields = {
+  selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
+  asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
+  runs: z
+    .int()
+    .min(1)
+    .optional()
+    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.')
+}
+
 export const neighbourStatusSchema = z.object({
   peer: z.string(),
   class: z.string(),
@@ -276,13 +291,7 @@ export const neighbourStatusSchema = z.object({
   labels,
   channel,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
-  selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
-  asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
-  runs: z
-    .int()
-    .min(1)
-    .optional()
-    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.'),
+  ...updateFields,
   epoch: z.int().min(1).describe('Increases with each start of the peer.'),
   running: version,
   floor: version,
@@ -361,13 +370,7 @@ export const peerStatusSchema = z.object({
   channel,
   instar: z.string().describe('The release of Instar that this peer runs.'),
   previousInstar: z.string().optional().describe('While an update is on trial: the release that may still return.'),
-  selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
-  asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
-  runs: z
-    .int()
-    .min(1)
-    .optional()
-    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.'),
+  ...updateFields,
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
   addresses: z.array(z.string()),
   reach: z

@@ -1,12 +1,9 @@
-import { phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
+import { gates, phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 
-/** The four conditions for an upgrade, called gates (§1). A peer upgrades only if all four are met (open). */
-const gateNames = ['trust', 'health', 'limit', 'schedule'] as const
-
 const gateReasonSchema = z.object({
-  gate: z.enum(gateNames),
+  gate: z.enum(gates),
   open: z.boolean(),
   reason: z.string().describe('One sentence.'),
   waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
@@ -140,7 +137,6 @@ export const whySchema = z.object({
     .describe('The last lines of the program or migration that failed last. Another peer may withhold them.')
 })
 
-export type GateName = (typeof gateNames)[number]
 export type GateReason = z.infer<typeof gateReasonSchema>
 export type VersionReason = z.infer<typeof versionReasonSchema>
 export type FacadeReason = z.infer<typeof facadeReasonSchema>

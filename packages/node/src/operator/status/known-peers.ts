@@ -78,10 +78,7 @@ export function surveyPeers(
 
   const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
   const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
-  let withoutService = 0
-  const inOtherChannels = [...byKind]
-    .flatMap(([kind, entries]) => (kind === 'stranger' ? [] : entries))
-    .filter(each => isLive(each) && hasService(each.announcement) && !isOfOwnChannel(state, each.announcement)).length
+  let [withoutService, inOtherChannels] = [0, 0]
   const spread = new Map<number, Spread>()
   for (const { version, phase } of shownVersions(state))
     if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
@@ -92,6 +89,7 @@ export function surveyPeers(
       if (!isLive(entry)) counts.silent++
       else addTo(spread, state, entry.announcement)
       if (isLive(entry) && !hasService(entry.announcement)) withoutService++
+      else if (isLive(entry) && !isOfOwnChannel(state, entry.announcement)) inOtherChannels++
     }
   }
 
@@ -249,12 +247,8 @@ function neighbourStatus(
     ...defined({ served: announcement.served, untested: announcement.untested, differences: announcement.differences }),
     versions: versionsShown(state, announcement).map(each => {
       const { version, reason, code, doubt, failsCalls } = each
-      return {
-        version,
-        phase: phaseForUsers(each),
-        ...defined({ reason, code, doubt, failsCalls }),
-        ...marksOf(state, each)
-      }
+      const phase = phaseForUsers(each)
+      return { version, phase, ...defined({ reason, code, doubt, failsCalls }), ...marksOf(state, each) }
     }),
     lastHeardMs: silentForMs(entry, now.monoMs),
     reachable: isLive(entry),

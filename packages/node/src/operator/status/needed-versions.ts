@@ -4,24 +4,12 @@ import type { NeededVersion } from '../schema/status.js'
 
 const shownMax = 10
 
-/** Lists the older versions that this peer still serves, and the peers and callers that need them (§14). */
-export function neededVersions(
-  state: Readonly<PeerState>,
-  now: Now,
-  callers: CallRecord,
-  needs: readonly Need[]
-): NeededVersion[] {
-  return needs.map(need => neededVersion(state, now, callers, need))
-}
-
-function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord, need: Need): NeededVersion {
+/** Describes an older version that this peer still serves, and the peers and callers that need it (§14). */
+export function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord, need: Need): NeededVersion {
   const { version, reason, peers, usedAtMs, quietLeftMs, notAfterMs } = need
   const { log, lineage, running } = state
   const callers = record.callersOf(version)
-  const classOf = (peer: string): { class?: string } => {
-    const known = state.roster.get(peer)?.announcement.class
-    return known === undefined ? {} : { class: known }
-  }
+  const classOf = (peer: string) => defined({ class: state.roster.get(peer)?.announcement.class })
   return {
     version,
     reason: reason ?? 'no peer or caller needs it any more, so it is being retired',

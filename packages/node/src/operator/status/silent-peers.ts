@@ -107,12 +107,10 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   const peers = behind.map(({ peer }) => peer)
   const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))
   const versions =
-    held.length === 1
-      ? `Version ${first.version} is still served here for`
-      : `Versions ${first.version} to ${last.version} are still served here for`
+    held.length === 1 ? `Version ${first.version} is` : `Versions ${first.version} to ${last.version} are`
   const end =
     untilMs === Infinity ? 'That lasts until every member has upgraded' : `That ends at ${until(untilMs)} at the latest`
-  const text = `${versions} ${silentWords(peers, silent)} ${end}. ${admissionCommand('gone', peers)} ends it now.`
+  const text = `${versions} still served here for ${silentWords(peers, silent)} ${end}. ${admissionCommand('gone', peers)} ends it now.`
   return [{ code: 'servesSilent', peers, text }]
 }
 

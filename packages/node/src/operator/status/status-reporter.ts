@@ -91,9 +91,8 @@ export class StatusReporter {
     const { engine, host, log } = init
     this.#init = init
     this.#feed = new EventFeed({ state: () => engine.state, status: () => this.status(), wallMs, monoMs })
-    const measured = { stats: init.hostStats, callCount: () => host.callCount() }
     this.#hostStats = new HostStatsCache({
-      host: measured,
+      host: { stats: init.hostStats, callCount: () => host.callCount() },
       onUpdate: () => this.#feed.statusChanged(),
       now: monoMs,
       log
@@ -105,6 +104,8 @@ export class StatusReporter {
     const { engine, trust, overlay, host, rpc, config } = init
     const { host: hostState } = engine.state
     const hostStats = this.#hostStats.stats
+    // Omit the cached statistics if they came from an earlier host process.
+    const isCurrent = hostStats !== undefined && hostState.status !== 'down' && hostStats.plan === hostState.plan?.plan
     const problem = engine.problem() ?? this.#fullDiskProblem()
     const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
     const expiries = expiriesOf(trust.state(), engine.state, init.admission.ownAdmission(), wallMs())
@@ -121,6 +122,7 @@ export class StatusReporter {
     ]
     const installation = installationProblem() ?? init.unreadable.problem()
     const sources: StatusSources = {
+      ...this.#stageDetail,
       network: config.network,
       isOwnOnly,
       isRefused: init.credentials.isRefused(),
@@ -133,14 +135,7 @@ export class StatusReporter {
       expiries,
       audit: init.audit.head(),
       host: {
-        // Omit the cached statistics if they came from an earlier host process.
-        ...(hostStats === undefined || hostState.status === 'down' || hostStats.plan !== hostState.plan?.plan
-          ? {}
-          : defined({
-              pid: hostStats.pid,
-              outbox: hostStats.outbox,
-              timers: hostStats.timers
-            })),
+        ...(isCurrent && defined({ pid: hostStats.pid, outbox: hostStats.outbox, timers: hostStats.timers })),
         ...(init.driver.serving && !host.serving && hostStats?.pid === undefined && { isIdle: true }),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
@@ -179,9 +174,6 @@ export class StatusReporter {
       callers: rpc.received,
       pausesMs: this.#pausesMs,
       building: hostStats?.building ?? [],
-      transform: this.#stageDetail.transform,
-      snapshotBytes: this.#stageDetail.snapshotBytes,
-      startsBeside: this.#stageDetail.startsBeside,
       rehearsal: init.stateRehearsals.underWay
     }
     return withNames(statusOf(engine.state, sources, readNow()), init.details)
@@ -196,10 +188,9 @@ export class StatusReporter {
 
   #setAside(): PeerStatus['setAside'] {
     try {
-      const found = [this.#init.stateDirectory, this.#init.databasesDirectory].flatMap(each =>
-        listSetAside(storeOf(each))
-      )
-      found.push(...this.#init.volumes.listSetAside())
+      const { stateDirectory, databasesDirectory, volumes } = this.#init
+      const found = [stateDirectory, databasesDirectory].flatMap(each => listSetAside(storeOf(each)))
+      found.push(...volumes.listSetAside())
       return found.length === 0 ? undefined : found
     } catch (error) {
       // The operator needs the rest of the status most when the disk fails.

@@ -18,13 +18,8 @@ export const untestedWords = 'no call has tested it yet, or too few for a verdic
 
 /** Describes the progress of a version at this peer, and why it waits. Empty if its state says it all. */
 export function versionWords({ phase, reason, code, progress, trial }: VersionStatus): string {
-  return [
-    progressWords(progress),
-    trial === undefined ? undefined : trialSummary(trial),
-    detailOf({ phase, reason, code })
-  ]
-    .filter(text => text !== undefined)
-    .join(': ')
+  const parts = [progressWords(progress), trial && trialSummary(trial), detailOf({ phase, reason, code })]
+  return parts.filter(text => text !== undefined).join(': ')
 }
 
 /** The core stops a version that waits for an approval like a halted one. Users see it as waiting. */
@@ -79,13 +74,9 @@ export function reachWords(reach: PeerStatus['reach']): string {
   if (reach === undefined) return 'only from its own machine'
   const { direct, isConfirmed, relays } = reach
   const places = direct.map(address => address.replace(/\/p2p\/.*/, '')).join(', ')
-  const ways = [
-    ...(direct.length === 0
-      ? []
-      : [`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`]),
-    ...(relays.length === 0
-      ? []
-      : [`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(peer => shortPeer(peer)).join(' and ')}`])
-  ]
+  const ways = []
+  if (direct.length > 0) ways.push(`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`)
+  if (relays.length > 0)
+    ways.push(`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(shortPeer).join(' and ')}`)
   return ways.join(', or ') || 'only from its local network: it has no public address and no relay'
 }

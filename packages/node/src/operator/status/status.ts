@@ -52,52 +52,37 @@ import {
   skipReason,
   obstacleToApproval
 } from '@instar/core'
+import type { StageDetail } from '@instar/driver'
 import type { CallRecord } from '@instar/gateway'
 import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
-import type { AuditHead } from '@instar/network/store'
 import type { BuildProgress } from '@instar/simulator-runtime/host'
-import type {
-  AdmissionStatus,
-  CallCounts,
-  HostStatus,
-  PeerStatus,
-  TrustStatus,
-  VersionStatus
-} from '../schema/status.js'
+import type { HostStatus, PeerStatus, VersionStatus } from '../schema/status.js'
 import { groupProblems, limitsOf } from './group-status.js'
 import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
 import { marksOf, surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
-import { neededVersions } from './needed-versions.js'
+import { neededVersion } from './needed-versions.js'
 import { supersededWords, phaseForUsers } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
 import { runsShown, shownVersions } from './updates-shown.js'
 import { awaitedApprovalOf } from './approval-shown.js'
 import { toProblems, type ProblemRecord } from '../schema/problem.js'
 
+/** The fields that the status takes over unchanged. */
+type OwnFields = 'network' | 'reach' | 'trust' | 'clock' | 'admission' | 'expiries' | 'audit'
+type ServiceFields = 'endpoints' | 'programLimits' | 'warnings' | 'setAside' | 'callsPerVersion'
+
 /** The status data that comes from outside the core. */
-export interface StatusSources {
-  readonly network: string
+export interface StatusSources extends Readonly<Pick<PeerStatus, OwnFields | ServiceFields>>, StageDetail {
   /** Whether to leave out the problems that other members cause, and that only the authors can end. */
   readonly isOwnOnly: boolean
   /** Whether the members of a private network take this peer for a stranger. */
   readonly isRefused: boolean
   readonly addresses: readonly string[]
-  readonly reach?: PeerStatus['reach']
   readonly contacts: Contacts
-  readonly trust: TrustStatus
-  readonly clock: PeerStatus['clock']
-  readonly admission: AdmissionStatus
-  readonly expiries: PeerStatus['expiries']
-  readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
-  readonly endpoints?: PeerStatus['endpoints']
-  readonly programLimits?: PeerStatus['programLimits']
-  readonly warnings?: PeerStatus['warnings']
-  readonly setAside?: PeerStatus['setAside']
-  readonly callsPerVersion: Readonly<Record<string, CallCounts>>
   readonly problems: readonly ProblemRecord[]
   readonly banned: readonly BannedPeer[]
   readonly fetches: ReadonlyMap<string, FetchProgress>
@@ -106,9 +91,6 @@ export interface StatusSources {
   /** Simulation objects whose own state is still being built (§8). */
   readonly building: readonly BuildProgress[]
   readonly rehearsal: StateRehearsals['underWay']
-  readonly snapshotBytes?: number | undefined
-  readonly startsBeside?: true | undefined
-  readonly transform: { readonly to: number; readonly done?: number; readonly total?: number } | undefined
 }
 
 /** Creates the status that `instar status` shows. */
@@ -117,9 +99,10 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
   const running = Math.max(state.isWithoutService ? log.length : state.running, 1)
   const served = servedRange(state)
   const diverged = divergedAt(state)
+  const loop = crashLoopOf(state, now.monoMs)
   const bad = badVerdictOf(state)
   const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
-  const needed = neededVersions(state, now, from.callers, held.needs)
+  const needed = held.needs.map(need => neededVersion(state, now, from.callers, need))
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
   const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
   const problemRecords = [
@@ -168,7 +151,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
       ...from.host,
       plan: state.host.plan?.plan ?? 0,
       restarts: state.host.crashes,
-      ...crashLoopStatus(state, now)
+      ...defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
     },
     ...defined({ endpoints: from.endpoints }),
     ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
@@ -241,12 +224,9 @@ export function shownPhase(
   const obstacle = reasonCodeOf(reason) === 'approval' ? obstacleToApproval(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running ? supersededWords(log, version, ownChannel(state)) : undefined
-  return replaced === undefined
-    ? {
-        phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }),
-        reason: wholeWords(failure ?? obstacle ?? reason ?? cause)
-      }
-    : { phase: 'superseded', reason: replaced }
+  if (replaced !== undefined) return { phase: 'superseded', reason: replaced }
+  const why = wholeWords(failure ?? obstacle ?? reason ?? cause)
+  return { phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }), reason: why }
 }
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */
@@ -271,11 +251,9 @@ function progressShown(
   from: StatusSources
 ): VersionStatus['progress'] {
   // A peer that has just joined downloads the version that it runs.
-  const [fetch] = (
-    from.fetches.size === 0 || (phase !== 'fetching' && version !== state.running)
-      ? []
-      : bundlesOfVersion(entryOf(state.log, version).descriptor)
-  ).flatMap(id => from.fetches.get(id) ?? [])
+  const mayDownload = from.fetches.size > 0 && (phase === 'fetching' || version === state.running)
+  const bundles = mayDownload ? bundlesOfVersion(entryOf(state.log, version).descriptor) : []
+  const [fetch] = bundles.flatMap(id => from.fetches.get(id) ?? [])
   if (fetch !== undefined) {
     const { done, total, bytesPerSecond, leftMs } = fetch
     return { stage: 'downloading', ...(total !== undefined && defined({ done, total, bytesPerSecond, leftMs })) }
@@ -306,15 +284,7 @@ function progressShown(
 function buildingShown(build: BuildProgress | undefined): VersionStatus['progress'] {
   if (build === undefined) return undefined
   const { entries: done, bytes, share, leftMs } = build
-  return {
-    ...{ stage: 'building', done, bytes },
-    ...defined({ share, leftMs })
-  }
-}
-
-function crashLoopStatus(state: Readonly<PeerState>, now: Now): Pick<HostStatus, 'crashLoop'> {
-  const loop = crashLoopOf(state, now.monoMs)
-  return defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
+  return { stage: 'building', done, bytes, ...defined({ share, leftMs }) }
 }
 
 function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): ProblemRecord[] {

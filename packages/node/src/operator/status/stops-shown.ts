@@ -46,13 +46,9 @@ export function stopsOf(trust: TrustState): Stops {
 /** Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, only a halt of the running code counts. */
 export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOnly = false } = {}): ProblemRecord[] {
   const diverged = divergedAt(state)
-  const own = [
-    ...(diverged === undefined
-      ? []
-      : [{ code: 'diverged', text: `This peer is diverged: ${divergedWords(state, diverged)}.` }]),
-    ...missingUpgrades(state),
-    ...missedReleases(state)
-  ]
+  const own = [...missingUpgrades(state), ...missedReleases(state)]
+  if (diverged !== undefined)
+    own.unshift({ code: 'diverged', text: `This peer is diverged: ${divergedWords(state, diverged)}.` })
   if (isOwnOnly) {
     const code = state.lineage && classAt(state.log, state.lineage, state.running).codeVersion
     const halts = stops.halts.filter(({ version }) => version === state.running || version === code)

@@ -69,12 +69,7 @@ export function whyOf(
   own: Admission,
   { peer, limit }: { readonly peer: string | undefined; readonly limit: number }
 ): Why {
-  return peer === undefined || peer === state.config.peer
-    ? whyHere(state, now, faults, own, limit)
-    : whyThere(state, now, peer)
-}
-
-function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[], own: Admission, limit: number): Why {
+  if (peer !== undefined && peer !== state.config.peer) return whyThere(state, now, peer)
   const versions = shownVersions(state)
     .filter(({ version, phase }) => phase !== 'retired' && !(phase === 'committed' && version === state.running))
     .map(progress => reasonHere(state, progress, now, limit))
@@ -124,17 +119,8 @@ export function rollbackTerms(
 }
 
 function toReason({ className, version, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {
-  return {
-    class: className,
-    version,
-    ...defined({ role }),
-    method,
-    kind,
-    count,
-    last: new Date(lastWallMs).toISOString(),
-    cause,
-    ...defined({ caller })
-  }
+  const last = new Date(lastWallMs).toISOString()
+  return { class: className, version, ...defined({ role }), method, kind, count, last, cause, ...defined({ caller }) }
 }
 
 function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReason[]): string {
@@ -213,7 +199,7 @@ function gateReason(gate: GateReason['gate'], state: GateState, progress: Versio
   if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
   // The `settled` check has its own, shorter interval.
   const isScheduled = gate === 'schedule' && reasonCodeOf(state.why) !== 'unsettled'
-  const lookAgainAtMs = isScheduled ? progress.schedule?.lookAgainAtMs : undefined
+  const lookAgainAtMs = (isScheduled ? progress.schedule?.lookAgainAtMs : undefined) ?? Infinity
   return {
     gate,
     open: false,
@@ -222,12 +208,7 @@ function gateReason(gate: GateReason['gate'], state: GateState, progress: Versio
     ...untilOf(state.cause),
     waitsForCount: state.waitsFor.length,
     waitsFor: firstOf(state.waitsFor, limit),
-    ...defined({
-      lookAgainAt:
-        lookAgainAtMs === undefined || !Number.isFinite(lookAgainAtMs)
-          ? undefined
-          : new Date(lookAgainAtMs).toISOString()
-    })
+    ...(Number.isFinite(lookAgainAtMs) && { lookAgainAt: new Date(lookAgainAtMs).toISOString() })
   }
 }
 
@@ -252,9 +233,7 @@ function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState,
 }
 
 function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
-  const found = [...state.roster.values()].filter(
-    ({ announcement }) => announcement.peer === peer || announcement.peer.endsWith(peer)
-  )
+  const found = [...state.roster.values()].filter(({ announcement }) => announcement.peer.endsWith(peer))
   const [entry] = found
   if (entry === undefined || found.length > 1) {
     const flaw =
@@ -271,15 +250,10 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const versions = announcedVersions(state.log, announcement).map((each): VersionReason => {
     const [{ version, reason }, phase] = [each, phaseForUsers(each)]
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
-    return {
-      version,
-      title,
-      phase,
-      summary:
-        reason ??
-        (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
-      gates: []
-    }
+    const standing = isFailurePhase(phase)
+      ? `It failed there (${phaseWords(phase)}).`
+      : `It is ${phaseWords(phase)} there.`
+    return { version, title, phase, summary: reason ?? standing, gates: [] }
   })
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
   const channel = announcement.channel === undefined ? '' : `follows the channel ${announcement.channel}, `

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { scopeWords, type Token } from '@instar/core'
+import { plural, scopeWords, type Token } from '@instar/core'
 import { readAdmission, type Exclusion, type GroupConfiguration } from '../../metadata/admission.js'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { latestAdmission } from '../../trust/admission.js'
@@ -7,7 +7,6 @@ import type { TrustState } from '../../trust/state.js'
 import type { AdmissionChange } from '../kinds/admission.js'
 import { listOf } from '../../text.js'
 import { missingBaseWarning } from './missing-base.js'
-import { plural } from '@instar/core'
 
 /**
  * Describes the changes in a proposed admission document. If the admission keys have been replaced, describes the whole document, because

@@ -1,0 +1,46 @@
+import { inconclusiveRehearsals, differenceKinds } from '@instar/core'
+import * as z from 'zod'
+
+const differenceSchema = z.object({
+  kind: z.enum(differenceKinds),
+  route: z.string().describe('A pattern such as `GET /invoices/<n>`, or the name of a declared method.'),
+  words: z.string().describe('Continues a sentence that begins with the route.'),
+  isCaught: z.boolean().describe('Whether the difference stops the release.')
+})
+
+export const replaySchema = z
+  .object({
+    reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
+    routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
+    sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
+    skipped: z.string().optional().describe('Why no read was compared.'),
+    differences: z.array(differenceSchema).readonly().describe('The worst first.'),
+    isAccepted: z.literal(true).optional().describe('Set if an approval or a resume has accepted a caught release.')
+  })
+  .describe('The replay of recent reads on a copy of the state, at the running release and at the new one.')
+
+const roundTripSchema = z
+  .object({
+    calls: z.int().min(0).describe('The number of calls whose answers were compared.'),
+    unchecked: z.array(z.string()).readonly().describe('The queries that returned no data to compare.'),
+    failures: z.array(z.string()).readonly().describe('Empty if the test passed. Otherwise the peer uses `back: copy`.')
+  })
+  .describe(
+    'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
+  )
+
+/** How far a rehearsal could test a program. */
+export const programTestFields = {
+  doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
+  skipped: z
+    .string()
+    .optional()
+    .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
+  roundTrip: roundTripSchema.optional()
+}
+
+/** Whether a rehearsal lets the releases overlap. */
+export const overlapFields = {
+  overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
+  whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.')
+}
