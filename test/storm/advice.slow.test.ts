@@ -86,3 +86,28 @@ it('offers no approval behind a held version that has a needed step, and names t
     undefined
   ])
 })
+
+const lacksDisk = [
+  { does: 'release', change: { schedule: 'manual' } },
+  { does: 'trouble', trouble: 'fullDisk' },
+  { does: 'peer approve' }
+] as const
+
+it('notices freed disk space behind a closed gate', async () => {
+  const { status } = await after(...lacksDisk, { does: 'halt --local' }, { does: 'trouble', trouble: undefined })
+  expect([status(0).problems, status(1).problems]).toEqual([[], []])
+})
+
+it('asks for no disk space for a halted version', async () => {
+  const { status } = await after(...lacksDisk, { does: 'halt' })
+  for (const at of [0, 1]) expect(status(at).problemRecords?.map(each => each.code)).toEqual(['halted'])
+})
+
+it('offers a repair if a machine lacks what the release asks for', async () => {
+  expect((await after(...lacksDisk)).ending()?.next).toContain('--supersedes 2')
+})
+
+it('names an unapproved version in front of one that is ready', async () => {
+  const { rollOut } = await after({ does: 'release', change: { schedule: 'manual' } }, { does: 'release', change: {} })
+  expect(rollOut(3).peers[0]?.detail).toMatch(/version 2 comes first .*approv/)
+})

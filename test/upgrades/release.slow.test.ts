@@ -104,3 +104,14 @@ test('a release that lacks signatures leaves a proposal, and says who must sign'
   await author.succeed('proposal publish upgrade/proposal.json --keys keys')
   await reach(peers[0], 2, 'committed')
 })
+
+test('an approval names the lack of disk space that the peer finds only then', { timeout }, async () => {
+  const { author, peers } = await startTotals(1)
+  await author.succeed(`release move.ts --back copy --needs disk=900000GiB ${quickly} --schedule manual --no-wait`)
+  await peers[0].until('asks', ({ versions }) => versions.at(-1)?.reason?.includes('approv') === true)
+  // On a slow machine, the check can outlast the first command's wait.
+  await author.succeed('peer approve 2 --now')
+  await peers[0].until('is blocked', ({ problems }) => problems.length > 0)
+  expect(await author.succeed('peer approve 2')).toMatch(/but the upgrade cannot begin yet\. .* its disk has/)
+  expect(await author.fail(2, 'peer approve 2 --now')).toContain('its disk has')
+})

@@ -253,6 +253,7 @@ export {
 export {
   adviceOn,
   adviceOnSkip,
+  isBlocking,
   isInconclusiveCode,
   isWait,
   kindOf,

@@ -182,7 +182,7 @@ async function toCommand(
   if (missing !== undefined)
     throw new InstarError(
       'ConfigNeeded',
-      `${missing} is not set for version ${version}: use \`instar service config --set\`.`
+      `${missing} is not set for version ${version}: use \`instar service config --set ${missing}\`.`
     )
   const members = await viewOfMembers(job)
   const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)

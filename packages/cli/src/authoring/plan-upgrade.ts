@@ -364,10 +364,10 @@ function peerRow({ peer, class: name, running, will, servesBefore, servesAfter, 
 function pathsText(paths: readonly PathPlan[], output: Output): Lines {
   const pathWords = ({ running, versions, hasNoPath }: PathPlan): string =>
     versions.length === 0
-      ? `stays at v${running}${hasNoPath ? ': NO WAY leads on from there' : ''}`
+      ? `stays at v${running}${hasNoPath ? ': NO UPGRADE PATH leads on from there' : ''}`
       : `v${[running, ...versions].join(' → v')}`
   return output.table(
-    ['CHANNEL', 'PEERS', 'WAY'],
+    ['CHANNEL', 'PEERS', 'UPGRADE PATH'],
     paths.map(each => [each.channel, String(each.peersCount), pathWords(each)])
   )
 }

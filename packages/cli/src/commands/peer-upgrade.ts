@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, InstarError, sizeWords, defined } from '@instar/core'
+import { durationWords, InstarError, sizeWords, defined, isBlocking } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
+import type { Io } from '../io.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -48,12 +49,34 @@ function addPeerApprove(peer: Command): void {
           : client.approve(version, { now, ...defined({ chainId: approval?.chainId }) }))
       })
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
+      const blocked = await whyStillBlocked(version, now && !isDry ? machineCheckMs : 0, options, io)
       io.result(
-        { approved: version, now, dryRun: isDry, ...defined({ approval }) },
-        () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`
+        { approved: version, now, dryRun: isDry, ...defined({ approval, blocked }) },
+        () =>
+          `${isDry ? 'Would approve' : 'Approved'} ${what}${blocked === undefined ? '.' : `, but the upgrade cannot begin yet. ${blocked}`}`
       )
     })
   addDryRunOption(command)
+}
+
+/** A peer checks its machine only when its turn has come. The command waits this long for the result. */
+const machineCheckMs = 2000
+
+/** Returns the problem at the peer's machine that no approval ends. */
+async function whyStillBlocked(
+  version: number,
+  waitMs: number,
+  options: PeerOptions,
+  io: Io
+): Promise<string | undefined> {
+  for (let leftMs = waitMs; ; leftMs -= lookEveryMs) {
+    // The approval holds even if this question fails, for example because an update restarts the peer.
+    const status = await withPeer(options, io, client => client.status()).catch(() => undefined)
+    const problem = status?.problemRecords?.find(each => isBlocking(each.code) && (each.version ?? 0) <= version)
+    const isWaiting = status?.versions.some(each => each.version === version && each.phase === 'waiting')
+    if (problem !== undefined || isWaiting !== true || leftMs <= 0) return problem?.text
+    await pause(lookEveryMs)
+  }
 }
 
 function addPeerRehearse(peer: Command): void {

@@ -88,7 +88,12 @@ const waits = {
   documents: { says: isBlocked, remedy: () => [['connect the peer to a member that has the newest trust documents']] },
   contact: { remedy: it => [['connect the peer to another member', it.approve('run %')]] },
   lapsed: { remedy: it => [['admit the peer again', it.goNow('run %')]] },
-  machine: { blocks: true, says: isBlocked, remedy: () => [['give the machine what it lacks']] },
+  machine: {
+    blocks: true,
+    says: isBlocked,
+    remedy: () => [['give the machine what it lacks']],
+    forAuthors: it => [['give the machine what it lacks', it.supersede('ask for less in a release with %')]]
+  },
   steps: {
     blocks: true,
     says: it => `${it.name} cannot run here, because ${it.why}`,
@@ -97,14 +102,22 @@ const waits = {
   config: {
     blocks: true,
     says: it => `${it.name} waits for its configuration: ${it.why}`,
-    remedy: () => [[run('set the values with %', 'service config --set')]]
+    // The cause names the command with the missing value.
+    remedy: () => [[run('the peer then goes on by itself', 'service config --set <name>')]],
+    forAuthors: () => [[run('set the values there with %', 'service config --set <name>')]]
   },
   download: {
     blocks: true,
     says: it => it.why,
     remedy: it => [[run(`if no peer has it, run % with the code of version ${it.version}`, 'peer add-bundle <path>')]]
   },
-  rehearsal: { blocks: true, remedy: () => [['remove the cause; the peer then tries again by itself']] },
+  rehearsal: {
+    blocks: true,
+    remedy: it => [
+      ['remove the cause; the peer then tries again by itself'],
+      [it.phase === 'waiting' && run('% at that peer tries at once', 'peer rehearse')]
+    ]
+  },
   attempt: {
     says: it =>
       it.isUpdate ? isBlocked(it) : `The last attempt to upgrade to version ${it.version} failed: ${it.why}`,
@@ -225,7 +238,16 @@ const table = {
   leftOut: { says: it => `${it.name} is not served here until the upgrade, because ${it.why}`, remedy: () => [] },
 
   // The authors' documents keep the peer from the version.
-  halted: { remedy: it => [fix(it)] },
+  halted: {
+    remedy: it =>
+      it.stop === 'reverted'
+        ? [['the next release supersedes it']]
+        : [
+            [it.resume('the halt lasts until %')],
+            [!it.isUpdate && it.supersede('a release with % lets this peer skip the version')]
+          ],
+    forAuthors: it => [fix(it)]
+  },
   blocksLater: {
     says: it => `It is blocked by version ${it.version}, which ${it.why}`,
     remedy: it => [[it.supersede('the authors can supersede both with %'), it.resume('try again with %')]]
@@ -283,6 +305,11 @@ export function isWait(code: string): code is keyof typeof waits {
 /** Whether a code names a kind of inconclusive result. */
 export function isInconclusiveCode(code: string): boolean {
   return Object.hasOwn(inconclusive, code)
+}
+
+/** Whether a code names a wait whose cause lies at the peer's machine. */
+export function isBlocking(code: string): boolean {
+  return isWait(code) && 'blocks' in waits[code]
 }
 
 /** Returns the row of a problem. */

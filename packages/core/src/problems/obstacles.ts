@@ -17,7 +17,7 @@ import { isOffPath, isOfOtherChannel, ownChannel, supersederHere, usesChannels }
 import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { toClause } from '../words.js'
-import { adviceOn, kindOf, type Problem } from './advice.js'
+import { adviceOn, isBlocking, type Problem } from './advice.js'
 import { isRevertHalt } from '../old-texts.js'
 import { announcedProblems, inconclusiveCode } from './problems.js'
 import type { OperatorOrder } from './remedies.js'
@@ -98,7 +98,7 @@ export function obstacleToApproval(state: State, version: number): string | unde
   return undefined
 }
 
-/** No order hurries a peer whose machine blocks it. Behind a closed gate, the peer does not look at its machine, so the order may help. */
+/** No order hurries a peer whose machine blocks it. Behind a closed gate, the order still has the effect of opening that gate. */
 function toGoNow(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
   const skips = planSkips(state, version)
@@ -108,7 +108,7 @@ function toGoNow(state: State, version: number): string | undefined {
   const block = onPath
     ?.filter(each => each.wait === undefined)
     .flatMap(announcedProblems)
-    .find(each => kindOf(each).blocks)
+    .find(each => isBlocking(each.code))
   const words =
     block && `${toClause(ownWords(block.cause ?? 'it is blocked'))}. ${toClause(adviceHere(state, block).next)}`
   return obstacleToApproval(state, version) ?? words

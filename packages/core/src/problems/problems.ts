@@ -25,7 +25,7 @@ import { haltOrForkOf, keptOutReason } from '../state/stop.js'
 import { isAhead, termsOf } from '../state/terms.js'
 import { traitsOf } from '../traits.js'
 import { classAt, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
-import { isWait, kindOf, type Problem, type ProblemCode } from './advice.js'
+import { isBlocking, isWait, type Problem, type ProblemCode } from './advice.js'
 
 type Found = Omit<Problem, 'version'> | undefined
 
@@ -59,7 +59,7 @@ export function announcedProblems(announced: Omit<Announcement['versions'][numbe
   if (reportsFailure(announced)) problems.push({ code: 'failed', version, cause: reason ?? phaseWords(phase) })
   if (doubt !== undefined)
     problems.push({ code: inconclusiveCode(announced, announced.isCaught), version, cause: doubt })
-  if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, cause: reason })
+  if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, phase, cause: reason })
   return problems
 }
 
@@ -72,7 +72,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
     if (keptOutReason(state, each.version) !== undefined || each.isBuildSlow) return true
     const wait = machineWait(state, each, now)
-    if (wait !== undefined && kindOf({ ...wait, version }).blocks) return true
+    if (wait !== undefined && isBlocking(wait.code)) return true
     // A caught version keeps its peer's place, as an inconclusive trial does.
     if (whyInconclusive(each) !== undefined) return !isCaught(each) || each.version < version
     // A peer on hold still serves the version, and other peers must wait for that.
@@ -122,6 +122,8 @@ function waitsOf(state: PeerState, progress: VersionProgress, now: Now): Found[]
   const { version, phase, isUpdate } = progress
   if (phase === 'trial') return isUpdate ? [] : [networkWait(state, progress, now), trialWait(state, progress, now)]
   if (!isAhead(state, progress) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase)) return []
+  // No remedy for a wait would let a halted version go on.
+  if (state.halted.has(version)) return []
   const machine = isUpdate ? updateWait(state, progress, now) : machineWait(state, progress, now)
   if (isUpdate ? phase !== 'waiting' : version !== nextVersion(state)) return [machine]
   // A crash loop needs no person here, because the peer then upgrades without a running host.

@@ -150,7 +150,7 @@ export function setPhase(
   endWalk(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
   if (phase === 'known') {
-    progress.readyMs = progress.freeSinceMs = progress.standstill = undefined
+    progress.readyMs = progress.freeSinceMs = progress.standstill = progress.lack = undefined
     progress.probation = createHealthSignals()
   }
   if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs

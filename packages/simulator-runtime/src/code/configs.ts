@@ -67,7 +67,8 @@ export class Configs {
   /** @throws InstarError ConfigNeeded */
   assertFits(code: Configured): void {
     const flaw = this.flawIn(code)
-    if (flaw !== undefined) throw new InstarError('ConfigNeeded', `${flaw}: use \`instar service config --set\`.`)
+    if (flaw !== undefined)
+      throw new InstarError('ConfigNeeded', `${flaw}: use \`instar service config --set <name>\`.`)
   }
 
   #validate(validator: StandardSchemaV1): StandardSchemaV1.Result<unknown> {

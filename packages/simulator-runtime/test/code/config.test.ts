@@ -54,7 +54,7 @@ it('names missing and invalid values, but does not repeat a message that quotes 
     start({ versions: [defineClass(shop, Shop, { config: quoting })], config: { LIMIT: 'sesame' } })
   ).rejects.toMatchObject({
     code: 'ConfigNeeded',
-    message: 'LIMIT is not valid and KEY is not set for Shop version 1: use `instar service config --set`.'
+    message: 'LIMIT is not valid and KEY is not set for Shop version 1: use `instar service config --set <name>`.'
   })
 })
 

@@ -15,7 +15,7 @@ import { failIntroduction, isLeftOut, isLeftOutPermanently, maybeServeAgain } fr
 import type { LoadOutcome } from '../../state/input.js'
 import type { PreflightStep } from '../../state/host-state.js'
 import { isSwitching } from '../../phase.js'
-import { preflight } from './preflight.js'
+import { preflight, recheckLack } from './preflight.js'
 import { waitToLoad } from './wait-to-load.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
@@ -166,6 +166,7 @@ function isBlockedByFailure(turn: Turn, version: number): boolean {
  */
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
+  recheckLack(turn, progress, 'introduce')
   const gate = closedGate(turn, progress.version)
   const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
   const wait = loads ? waitToLoad(turn, progress, upgrade) : undefined

@@ -40,6 +40,11 @@ export function preflight(turn: Turn, progress: VersionProgress, step: Preflight
   return answer
 }
 
+/** Keeps a recorded shortage up to date while the version waits for something else. */
+export function recheckLack(turn: Turn, progress: VersionProgress, step: PreflightStep): void {
+  if (progress.lack?.step === step) preflight(turn, progress, step)
+}
+
 function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
   const { state, now } = turn
   const { version } = progress

@@ -66,11 +66,11 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
   const subject = upgrade?.transform === 'none' ? 'the new release' : 'its transform'
   const onCopy = 'on a copy of the state'
-  if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
   const tried =
     rehearsal.cause === undefined
       ? undefined
       : inSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
+  if (rehearsal.effect !== undefined) return tried ?? `testing ${subject} ${onCopy}`
   if (now.monoMs < rehearsal.retryMonoMs) {
     wakeAtMono(turn, rehearsal.retryMonoMs)
     return tried

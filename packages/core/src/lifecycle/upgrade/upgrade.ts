@@ -19,7 +19,7 @@ import type { ScheduleOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import { pauseReason, rehearseBeforeUpgrade, withPause } from '../introduce/rehearse-state.js'
 import { ensureFunctions } from '../introduce/bundles.js'
-import { maybeMeasureMachine, preflight } from '../introduce/preflight.js'
+import { maybeMeasureMachine, preflight, recheckLack } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
@@ -73,6 +73,7 @@ export function decideUpgrade(turn: Turn): void {
   const gate = closed?.gate === 'limit' ? undefined : closed
   const reason = rehearsal ?? (gate === undefined ? undefined : withPause(state, progress, gate.why))
   if (reason !== undefined) {
+    recheckLack(turn, progress, 'upgrade')
     const wait = rehearsal === undefined && gate !== undefined ? { wait: announcedWait(gate) } : {}
     setPhase(turn, version, 'waiting', { reason, ...wait })
     return

@@ -184,9 +184,10 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
     })
 }
 
-/** Returns the earlier version because of which a peer has not begun with this one (R4). */
+/** Returns the earlier version because of which a peer does not go on with this one (R4). */
 function versionInFront({ versions, running }: Row['announced'], version: number) {
-  if (versions.find(each => each.version === version)?.phase !== 'known') return undefined
+  const { phase, reason } = versions.find(each => each.version === version) ?? {}
+  if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
   return versions.find(
     each => each.version > running.version && each.version < version && phaseForUsers(each) !== 'superseded'
   )

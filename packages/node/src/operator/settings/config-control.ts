@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, foldersOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
+import { defined, foldersOf, requiredConfigOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
 import { endpointBoundBy, type FolderVolumes } from '@instar/program'
@@ -63,9 +63,11 @@ export class ConfigControl {
       )
     await endpoints.assertBindable(values)
     const declared = endpoints.status() ?? []
+    const later = engine.state.log.slice(engine.state.running).flatMap(each => each.descriptor.classes)
+    const awaited = later.flatMap(({ needs, program }) => [...(needs?.config ?? []), ...requiredConfigOf(program)])
     const unread = (await driver.unreadConfig(values))
       .filter(name => !declared.some(each => each.name === endpointBoundBy(name)))
-      .filter(name => Object.hasOwn(change.set ?? {}, name) && !folders.includes(name))
+      .filter(name => Object.hasOwn(change.set ?? {}, name) && ![...folders, ...awaited].includes(name))
     if (change.dryRun === true || isDeepStrictEqual(values, serviceConfig.values)) return unread
     await serviceConfig.write(values)
     log.info({ set: Object.keys(change.set ?? {}), unset: change.unset }, 'the operator has changed the configuration')

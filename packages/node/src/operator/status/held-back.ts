@@ -22,7 +22,7 @@ import {
   announcedProblems,
   isLive,
   isOfOwnChannel,
-  kindOf,
+  isBlocking,
   problemsHere,
   type Problem
 } from '@instar/core'
@@ -94,7 +94,9 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
   })
   const members = admittedPeers(state, now).filter(each => isLive(each) && isOfOwnChannel(state, each.announcement))
   const blocked = members.flatMap(({ announcement: { peer, versions } }) => {
-    const problem = versions.flatMap(announcedProblems).find(each => kindOf(each).blocks)
+    // Behind a closed gate, a peer announces the reason of that gate.
+    const problems = versions.filter(each => each.wait === undefined).flatMap(announcedProblems)
+    const problem = problems.find(each => isBlocking(each.code))
     return problem === undefined ? [] : { ...problem, peer }
   })
   const found = stuck.length > 0 || blocked.length < noticeableShare * members.length ? stuck : blocked

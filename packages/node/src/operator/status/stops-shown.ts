@@ -14,6 +14,7 @@ import {
   isOffPath,
   newestOf,
   ownChannel,
+  adviceHere,
   obstacleToApproval
 } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
@@ -123,12 +124,11 @@ function haltProblem(
 }
 
 /** Says what the halt of a version means for this peer. */
-function haltEffect({ versions, running, log }: Readonly<PeerState>, version: number): string {
+function haltEffect(state: Readonly<PeerState>, version: number): string {
+  const { versions, running, log } = state
   const phase = versions.get(version)?.phase
-  const resume = `The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
-  if (updateAt(log, version) !== undefined) return resume
-  if (version > running || phase === 'rollingBack')
-    return `${resume} A release with \`--supersedes ${version}\` lets this peer skip the version.`
+  if (updateAt(log, version) !== undefined || version > running || phase === 'rollingBack')
+    return adviceHere(state, { code: 'halted', version }).next
   if (version < running) return 'This peer runs a later version.'
   if (phase === 'trial') return 'Its trial here cannot be rolled back, so it stays and is not committed.'
   return 'It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
