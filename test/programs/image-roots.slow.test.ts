@@ -53,7 +53,7 @@ test('the writes to an unchanged image follow its state through a rollback, a ki
   expect(await sh(peer, 'rm /srv/sample; echo old > /srv/note; id -un')).toBe('app')
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
 
-  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrations /steps')
+  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrations /steps --had none')
   await runs(peer, 2)
   expect(await sh(peer, `${look}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
   await peer.kill()
