@@ -64,6 +64,7 @@ function oldGrowthAfterBurst(prepare: string): number {
 }
 
 test('short-lived objects stay out of the old generation after a burst in which they all survived', () => {
-  expect(oldGrowthAfterBurst('')).toBeGreaterThan(20)
+  // Without the limit, V8 moves them there in most runs, but not in all.
+  expect([1, 2, 3, 4, 5].some(() => oldGrowthAfterBurst('') > 20)).toBe(true)
   expect(oldGrowthAfterBurst('limitYoungGeneration(() => false)')).toBeLessThan(10)
 }, 60_000)

@@ -130,6 +130,7 @@ export {
   peerIdText,
   simulationModels,
   stateKinds,
+  transformKinds,
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'

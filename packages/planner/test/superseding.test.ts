@@ -40,7 +40,7 @@ const log = [
   []
 )
 
-/** Assigns modules such as `Set` or `Set@2`, and returns each start with its module. */
+/** Assigns modules such as `Set` or `Set@2`, and returns each source version with its module. */
 async function assign(mainBase: number, sources: readonly string[], versions = log) {
   const modules = sources.map(source => {
     const [newClass, from] = source.split('@')
@@ -51,7 +51,7 @@ async function assign(mainBase: number, sources: readonly string[], versions = l
   const place = placeAfter(versions, { stable: mainBase })
   const built = await assignSourceVersions(modules, versions, place, change)
   return {
-    starts: built.map(each => `${each.start} ${each.module.source}`),
+    upgrades: built.map(each => `${each.sourceVersion} ${each.module.source}`),
     missing: versionsWithoutUpgrade(built, versions, mainBase, place.supersedes)
   }
 }
@@ -78,14 +78,14 @@ describe('a repair', () => {
   })
 
   it('uses a module for the last good version, unless another module is named for it', async () => {
-    expect(await assign(2, ['Set'])).toEqual({ starts: ['2 Set'], missing: [3] })
-    expect(await assign(2, ['Set', 'Set@3'])).toEqual({ starts: ['3 Set@3', '2 Set'], missing: [] })
-    expect(await assign(2, ['Set', 'Set@2'])).toEqual({ starts: ['3 Set', '2 Set@2'], missing: [] })
+    expect(await assign(2, ['Set'])).toEqual({ upgrades: ['2 Set'], missing: [3] })
+    expect(await assign(2, ['Set', 'Set@3'])).toEqual({ upgrades: ['3 Set@3', '2 Set'], missing: [] })
+    expect(await assign(2, ['Set', 'Set@2'])).toEqual({ upgrades: ['3 Set', '2 Set@2'], missing: [] })
     await expect(assign(2, ['Set', 'Set@2', 'Set@3'])).rejects.toThrow('No peer would use Set')
   })
 
   it('lacks an upgrade from a version that changed another class', async () => {
-    expect(await assign(2, ['Queue'])).toEqual({ starts: ['3 Queue', '2 Queue'], missing: [3] })
+    expect(await assign(2, ['Queue'])).toEqual({ upgrades: ['3 Queue', '2 Queue'], missing: [3] })
   })
 
   const program = { files: {}, run: ['a'], ready: '/', config: [] }
@@ -95,7 +95,7 @@ describe('a repair', () => {
     [{ compatible: false }, [4]],
     [{ program, back: 'exact' }, []],
     [{ program, back: 'copy' }, [4]]
-  ])('reuses a module only on the same layout: after %j, it lacks the starts %j', async (upgrade, missing) => {
+  ])('reuses a module only on the same layout: after %j, it lacks the source versions %j', async (upgrade, missing) => {
     expect(await assign(3, ['Set'], withFourth(upgrade))).toMatchObject({ missing })
   })
 })

@@ -186,7 +186,7 @@ describe('admission', () => {
     expect(admissionOf(state)).toEqual({
       revoked: new Set(serials),
       tokens: new Map(),
-      marked: new Set(),
+      support: new Set(),
       excluded: new Map([
         [gone, { peer: gone, upToEpoch: 7 }],
         [member, { peer: member }]

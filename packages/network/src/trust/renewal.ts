@@ -130,14 +130,21 @@ export class Renewal {
     if (this.#init.isClockWrong?.() === true) {
       // Show no problem here, because the status already reports the difference between the clocks.
       this.#show(undefined, undefined)
-      return this.#checkIn(this.#checkEveryMs)
+      this.#checkIn(this.#checkEveryMs)
+      return
     }
     const due = renewalDue(this.#init.trust.state(), this.#init.wallMs())
     const atMs = due === undefined ? undefined : this.#dueMs(due)
     this.#show(atMs, due === undefined ? undefined : this.#problem)
-    if (due === undefined || atMs === undefined) return this.#checkIn(this.#checkEveryMs)
+    if (due === undefined || atMs === undefined) {
+      this.#checkIn(this.#checkEveryMs)
+      return
+    }
     const waitMs = Math.max(atMs - this.#init.wallMs(), this.#waitUntilMonoMs - this.#init.monoMs())
-    if (waitMs > 0) return this.#checkIn(Math.max(waitMs, settleMs))
+    if (waitMs > 0) {
+      this.#checkIn(Math.max(waitMs, settleMs))
+      return
+    }
     try {
       await this.#sign(due)
       this.#failures = 0

@@ -3,6 +3,7 @@ import { trialReportSchema } from './trial.js'
 import { overlapFields, programTestFields, replaySchema } from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
+import { programLimitsSchema } from './program-limits.js'
 import { problemSchema } from './problem.js'
 
 const version = z.int().min(1)
@@ -198,19 +199,6 @@ const endpointSchema = z.object({
     .describe('The IP address at which it listens. Absent if the program chooses that itself.'),
   listeners: z.array(z.string()).describe('The URLs at which the peer accepts callers for this endpoint.')
 })
-
-const enforcement = {
-  enforced: z.boolean(),
-  reason: z.string().optional().describe('Why the kernel does not enforce it.')
-}
-const limit = z
-  .object({ max: z.number(), ...enforcement })
-  .optional()
-  .describe('Absent if the operator has set no limit.')
-
-const programLimitsSchema = z
-  .object({ memoryMiB: limit, cpus: limit, noNewPrivileges: z.object(enforcement) })
-  .describe('The restrictions of each program and migration. Present if the peer allows programs.')
 
 const expirySchema = z.object({
   kind: z.enum(['document', 'timestamp', 'token', 'member']),
