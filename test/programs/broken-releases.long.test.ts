@@ -70,7 +70,8 @@ test('the replay catches two of three broken releases of Alertmanager', options,
     'named: GET /api/v1/alerts routeGone',
     'named: GET /api/v1/status routeGone'
   ])
-  expect(await rehearse(wrongPrefix)).toContain('caught: GET /metrics mostRoutesGone')
+  // The difference names the route that has answered first.
+  expect(await rehearse(wrongPrefix)).toContainEqual(expect.stringMatching(/^caught: .* mostRoutesGone$/))
 })
 
 /** Returns a function that publishes a broken release, and returns the differences of its replay. The first release keeps running. */

@@ -1,5 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { expect, test } from 'vitest'
+import { pauseBetweenCalls } from '../fixtures/pace.js'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 import { files, startTotals } from './release.js'
@@ -25,7 +26,7 @@ test('a repair installs over a committed version that its callers keep crashing'
   await author.succeed(`release crashes.ts ${quickly}`)
   const stop = new AbortController()
   const callers = peers.map(async peer => {
-    while (!stop.signal.aborted) await http(peer, '/read').catch(() => stop.abort())
+    while (!stop.signal.aborted) await http(peer, '/read').then(pauseBetweenCalls, () => stop.abort())
   })
   for (const peer of peers) await peer.until('keeps crashing', ({ host }) => host.crashLoop !== undefined)
   await author.fail(1, 'status --check')

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
+import { pauseBetweenCalls } from '../../fixtures/pace.js'
 
 type Note = Readonly<{ id: number; text: string; done: boolean }>
 const shown = ({ done, ...note }: Note, version: number) =>
@@ -26,7 +27,7 @@ export class NotesCallers {
   async during(work: () => Promise<unknown>, versions = [1, 2]): Promise<void> {
     const over = new AbortController()
     const calling = versions.map(async version => {
-      while (!over.signal.aborted) await this.round(version)
+      while (!over.signal.aborted) await this.round(version).then(pauseBetweenCalls)
     })
     await Promise.all([work(), ...calling].map(each => each.finally(() => over.abort())))
     for (const version of versions) await this.check(version)
