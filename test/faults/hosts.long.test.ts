@@ -20,21 +20,26 @@ import { createStage, type Stage } from './stage.js'
 const poison = (peer: LocalPeer, callers: Callers, timeoutMs = 4000) =>
   callers.add(peer, 2, { isPoison: true, timeoutMs })
 
+/** Draws one cell for each outcome. The faulty transforms below have a case for each kind of fault. */
+const drawCells = (...cells: Cell[]) => draw(cells.map(each => each.planted).join(), cells, each => each.ends.source)
+
 describe('version 2, at its introduction,', () => {
   const suite = useStage('version 1', 'introduction', { probation: '4s', stable: '0s' })
 
-  it.each([
-    cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
-    cell('hangs in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
-    cell('exits in import for real', /^introduceFailed$/, /code 9/),
-    cell('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
-    cell('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
-    // This code exits shortly after loading. By then, the peer may already serve version 2 (phase `probation`).
-    cell('exits later in import for real', /^introduceFailed$/, /code 9/),
-    // This code fails only after the new host has taken over the state from the running host.
-    cell('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
-    cell('takes its time in import for real', /^waiting$/)
-  ])('does not affect the running host if its code $planted', async each => {
+  it.each(
+    drawCells(
+      cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      cell('hangs in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      cell('exits in import for real', /^introduceFailed$/, /code 9/),
+      cell('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      cell('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
+      // This code exits shortly after loading. By then, the peer may already serve version 2 (phase `probation`).
+      cell('exits later in import for real', /^introduceFailed$/, /code 9/),
+      // This code fails only after the new host has taken over the state from the running host.
+      cell('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
+      cell('takes its time in import for real', /^waiting$/)
+    )
+  )('does not affect the running host if its code $planted', async each => {
     const callers = await suite.begin(each)
     await suite.stage.publish()
     const { host, running } = await suite.expectEnd(each)
@@ -43,13 +48,15 @@ describe('version 2, at its introduction,', () => {
     await suite.expectRecovery(callers, each)
   })
 
-  it.each([
-    cell('loops in future', /^introduceFailed$/, /event loop was blocked/),
-    cell('exits in future', /^introduceFailed$/, /code 9/),
-    cell('throws later in future', /^introduceFailed$/, /out of the event loop/),
-    cell('hangs in future', /^waiting$/),
-    cell('computes in future', /^waiting$/)
-  ])('causes no failed call of version 1 if it $planted afterwards', each => failInFuture(suite, each))
+  it.each(
+    drawCells(
+      cell('loops in future', /^introduceFailed$/, /event loop was blocked/),
+      cell('exits in future', /^introduceFailed$/, /code 9/),
+      cell('throws later in future', /^introduceFailed$/, /out of the event loop/),
+      cell('hangs in future', /^waiting$/),
+      cell('computes in future', /^waiting$/)
+    )
+  )('causes no failed call of version 1 if it $planted afterwards', each => failInFuture(suite, each))
 })
 
 describe('version 2, after its introduction,', () => {
@@ -64,11 +71,13 @@ describe('version 2, after its introduction,', () => {
 describe('version 2, while it waits,', () => {
   const suite = useStage('waiting', 'waiting and switch')
 
-  it.each([
-    cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
-    cell('exits in import', /^introduceFailed$/, /code 9/),
-    cell('exits later in import', /^introduceFailed$/, /code 9/)
-  ])('is abandoned if its peer restarts and its code $planted', async each => {
+  it.each(
+    drawCells(
+      cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
+      cell('exits in import', /^introduceFailed$/, /code 9/),
+      cell('exits later in import', /^introduceFailed$/, /code 9/)
+    )
+  )('is abandoned if its peer restarts and its code $planted', async each => {
     const callers = await suite.begin(cell('nothing', each.ends), false)
     await suite.peer.stop()
     await suite.peer.start({ env: { NODE_ENV: `planted: ${each.planted}` } })
@@ -79,11 +88,13 @@ describe('version 2, while it waits,', () => {
     await suite.expectRecovery(callers, each)
   })
 
-  it.each([
-    cell('exits at once in end for real', /^failed$/, /code 9/),
-    // This delayed exit happens after the upgrade has finished. A single crash does not fail the trial of version 2.
-    cell('exits later in end for real', /^trial$/)
-  ])('ends as expected if its transform $planted', async each => {
+  it.each(
+    drawCells(
+      cell('exits at once in end for real', /^failed$/, /code 9/),
+      // This delayed exit happens after the upgrade has finished. A single crash does not fail the trial of version 2.
+      cell('exits later in end for real', /^trial$/)
+    )
+  )('ends as expected if its transform $planted', async each => {
     const callers = await suite.begin(each)
     await suite.peer.control.approve(2)
     if (each.ends.test('trial'))
@@ -103,9 +114,9 @@ describe('version 2, on trial,', () => {
     cell('exits later in object', /^rolledBack$/, /code 9/),
     cell('throws later in object', /^rolledBack$/, /out of the event loop/)
   ]
-  it.each(crashes)('rolls back by itself if it $planted twice', each => crashTwice(suite, each))
+  it.each(drawCells(...crashes))('rolls back by itself if it $planted twice', each => crashTwice(suite, each))
 
-  it.each([cell('hangs in object', /^trial$/), cell('computes in object', /^trial$/)])(
+  it.each(drawCells(cell('hangs in object', /^trial$/), cell('computes in object', /^trial$/)))(
     'stays if it $planted for two calls, and rolls back when the operator orders it',
     async each => {
       const callers = await suite.begin(each)
@@ -118,7 +129,7 @@ describe('version 2, on trial,', () => {
     }
   )
 
-  it.each([cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)])(
+  it.each(drawCells(cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)))(
     'rolls back while it $planted',
     async each => {
       const callers = await suite.begin(each)
@@ -132,12 +143,14 @@ describe('version 2, on trial,', () => {
     }
   )
 
-  it.each([
-    cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
-    cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
-    cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
-    cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
-  ])('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
+  it.each(
+    drawCells(
+      cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
+      cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
+      cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
+      cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
+    )
+  )('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
     const callers = await suite.begin(each)
     await suite.peer.control.rollBack(2)
     const { running, problems } = await suite.expectEnd(each)

@@ -6,6 +6,7 @@
 
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { draw } from '../draw.js'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { keepAdding, type Steady } from './keep-adding.js'
 import { approveAgain, recover, hasUpgraded, isServing, phaseOf } from './recover.js'
@@ -104,7 +105,9 @@ describe('a twin whose shadow', () => {
     probation: '8s'
   })
 
-  it.each([...before, { what: 'answers wrongly', reason: /the arguments of the equivalent enter/ }])(
+  // The trial of a twin below has a case for each kind of fault.
+  const cases = [...before, { what: 'answers wrongly', reason: /the arguments of the equivalent enter/ }]
+  it.each(draw('shadows on probation', cases))(
     '$what twice on probation is withdrawn, and the calls still succeed',
     async ({ what, reason }) => {
       const planted = `${what} in $add`
@@ -127,18 +130,25 @@ describe('a shadowed simulation object whose shadow', () => {
   })
 
   const cases = [...before, { what: 'hangs', reason: over }]
-  it.each(cases)('$what twice is withdrawn, and the calls still succeed', async ({ what, reason }) => {
-    const planted = `${what} in $add`
-    const callers = await suite.begin(planted)
-    await suite.failTwice(callers, planted)
-    await suite.expectEnd(planted, /^introduceFailed$/, reason)
-    await suite.expectRecovery(callers, planted)
-  })
+  it.each(draw('waiting shadows', cases))(
+    '$what twice is withdrawn, and the calls still succeed',
+    async ({ what, reason }) => {
+      const planted = `${what} in $add`
+      const callers = await suite.begin(planted)
+      await suite.failTwice(callers, planted)
+      await suite.expectEnd(planted, /^introduceFailed$/, reason)
+      await suite.expectRecovery(callers, planted)
+    }
+  )
 })
 
 describe.each([
   { module: 'ledger/v2-twin-faulty', cells: ['throws', 'answers wrongly', 'loops', 'exits', 'hangs'] },
-  { module: 'ledger/v2-shadowed-faulty', back: 'transform' as const, cells: ['throws', 'loops'] }
+  {
+    module: 'ledger/v2-shadowed-faulty',
+    back: 'transform' as const,
+    cells: draw('shadows on trial', ['throws', 'loops'])
+  }
 ])('the past simulation object of $module on trial', ({ cells, ...given }) => {
   const suite = useStage(`trial of ${given.module}`, { ...given, from: 'trial', stable: '1h' })
   const reasons: Readonly<Record<string, RegExp>> = {
