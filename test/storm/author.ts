@@ -384,6 +384,7 @@ export function withOptions(given: Advice, more: Advice): Advice {
   return {
     ...given,
     ...more,
+    ...(more.had && { had: { ...given.had, ...more.had } }),
     from,
     reads: reads.filter(version => !from.some(each => each.version === version && each.entry))
   }

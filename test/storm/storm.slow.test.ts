@@ -53,6 +53,7 @@ const stories = {
   'a repair supersedes a version with a new flag and a migration': ofProgram(
     release({ flaw: 'start', migrates: true, hasExtra: true })
   ),
+  'a newcomer joins at the newest version': ofProgram(release({}), { does: 'newcomer' }),
   'a release keeps the one before it from starting': ofProgram(release({}), release({ flaw: 'poison' })),
   'a returning peer keeps trying a passed version, because its old one does not start either': ofProgram(
     { does: 'leave', at: 1 },

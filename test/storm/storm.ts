@@ -313,7 +313,8 @@ export class Storm {
     const newest = newestOf(log, channel) ?? 1
     const waits =
       hasNoPath(log, { channel, running: peer.state.running }) && peer.announced?.floor === peer.state.running
-    return isUpdated && (newest === 1 || waits || peer.isCommittedAt(newest))
+    const hasJoinedThere = peer.state.joinedAt === newest && peer.state.host.status === 'up'
+    return isUpdated && (newest === 1 || waits || hasJoinedThere || peer.isCommittedAt(newest))
   }
 
   /** G: good releases on healthy machines arrive by themselves. */
