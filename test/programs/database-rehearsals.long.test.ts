@@ -134,7 +134,7 @@ test.for(['the ordinary user', 'the user of the tests'])(
     const peer = author.network.addPeer('first')
     await (user === 'the ordinary user' ? serve(peer) : peer.start())
     await peer.until('serves', ({ served }) => served !== undefined)
-    await author.succeed(`release two.tar --migrations /steps ${quickly} --stable 1h --no-wait`)
+    await author.succeed(`release two.tar --migrations /steps --had none ${quickly} --stable 1h --no-wait`)
     await runs(peer, 2)
     expect((await rehearsalOf(peer)).skipped).toBeUndefined()
   }

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, chmodSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -256,9 +256,9 @@ test(
     const callers = keepCalling(() => sh(peer, 'cat /name'))
     const hold = () => sh(peer, 'until grep -q go /srv/note; do sleep 0.1; done; echo -n late >> /srv/note; cat /name')
     const rootOf = (note: string) =>
-      readdirSync(join(peer.dataDirectory, 'volumes'), { recursive: true, encoding: 'utf8' })
-        .map(path => join(peer.dataDirectory, 'volumes', path))
-        .find(path => path.endsWith('/srv/note') && readFileSync(path, 'utf8') === note)
+      globSync(join(peer.dataDirectory, 'volumes/*/{data,*/*}/srv/note')).find(
+        path => readFileSync(path, 'utf8') === note
+      )
     const release = (note: string) => appendFileSync(rootOf(note)!, ' go ')
 
     const atOne = hold()
