@@ -71,7 +71,7 @@ test(
   async () => {
     const [author, peer] = await startStack()
     writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], databaseCheck + migration))
-    await author.succeed('release compose.yaml --migrations /steps --yes --stable 1h --no-wait')
+    await author.succeed('release compose.yaml --migrations /steps --had none --yes --stable 1h --no-wait')
     await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
     const database = (await findBelow(peer.pid!, 'httpd -f -p 5432'))!
     await peer.kill()
