@@ -41,7 +41,7 @@ test('PostgreSQL goes from 16 to 17 by pg_upgrade, and each release holds only i
   expect(before).toMatch(/^50000\|/)
   expect(await sql('show server_version')).toBe('16.14')
 
-  await author.succeed(`release 17.10 --migrations migrations --needs pause=10m --timeout 5m ${quickly}`)
+  await author.succeed(`release 17.10 --migrations migrations --had none --needs pause=10m --timeout 5m ${quickly}`)
   expect([await sql('show server_version'), await sql(digest)]).toEqual(['17.10', before])
   expect(await sql("insert into notes (body) values ('new') returning id")).toBe('50001')
 
