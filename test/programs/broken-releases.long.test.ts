@@ -70,7 +70,7 @@ test('the replay catches two of three broken releases of Alertmanager', options,
     'named: GET /api/v1/alerts routeGone',
     'named: GET /api/v1/status routeGone'
   ])
-  // The difference names the route that has answered first.
+  // The route that the difference names can change from run to run.
   expect(await rehearse(wrongPrefix)).toContainEqual(expect.stringMatching(/^caught: .* mostRoutesGone$/))
 })
 

@@ -1,5 +1,6 @@
 // These tests run three scenarios for every version of every example: a full restart of all peers, a rolling upgrade, and a new peer
 // joining. Every acknowledged call must take effect exactly once, and every answer must match a simple model (R5, R7, R10, R14, R22).
+// `.ci/long` without `--full` draws one scenario for each example.
 
 import { afterEach, describe, expect, test } from 'vitest'
 import { draw } from '../draw.js'
