@@ -376,6 +376,14 @@ export { isRevertible, isRevertibleToSnapshot, lacksUpgrade, layoutOf } from './
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'
+export {
+  type Container,
+  defaultCapabilities,
+  grantPattern,
+  grantsOf,
+  grantWords,
+  hasContainers
+} from './descriptor/container.js'
 export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/databases.js'
 export {
   committedRelease,

@@ -80,5 +80,7 @@ export interface ServiceExit {
   /** The process that has ended, if the service is a program with several. */
   readonly process?: string | undefined
   /** Absent if the service was ended from outside. `suspect` is the revision whose code has failed, and `by` is the call that ran. */
-  readonly crash?: { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined } | undefined
+  readonly crash?:
+    | { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined; readonly isFirstStart?: boolean }
+    | undefined
 }

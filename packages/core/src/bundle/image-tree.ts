@@ -15,20 +15,23 @@ export const imageTreeBytesMax = 64 * 1024 * 1024
 
 const path = z.string().regex(/^[^\0]{1,2000}$/)
 const count = z.int().min(0)
+/** The user and the group that a container sees. Default: root. */
+const owner = z.tuple([count.max(65_535), count.max(65_535)]).optional()
 
 const entrySchema = z.discriminatedUnion('kind', [
   // The peer's user owns all entries, and must be able to delete them. No file gets the bits setuid and setgid.
-  z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777) }),
+  z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777), owner }),
   z.strictObject({
     kind: z.literal('file'),
     path,
     mode: count.max(0o777),
+    owner,
     /** In seconds. Python compares it with its compiled files, and web servers make cache keys from it. */
     mtime: count.max(2 ** 32).optional(),
     /** The file of the bundle that contains the content, with the offset and the length. Default: the whole file at `path`. */
     packed: z.tuple([path, count, count]).optional()
   }),
-  z.strictObject({ kind: z.literal('symlink'), path, target: path }),
+  z.strictObject({ kind: z.literal('symlink'), path, target: path, owner }),
   z.strictObject({ kind: z.literal('hardlink'), path, target: path })
 ])
 

@@ -1,3 +1,4 @@
+import { grantsOf, type WithContainers } from './container.js'
 import type { Program } from './program.js'
 
 /** A volume that is a database. */
@@ -22,12 +23,13 @@ export function databasesOf(program: Pick<Program, 'volumes'> | undefined): Arra
 
 /** Lists the configuration values without which a program does not start. */
 export function requiredConfigOf(
-  program: Pick<Program, 'config' | 'optionalConfig' | 'volumes'> | undefined
+  program: (Pick<Program, 'config' | 'optionalConfig' | 'volumes'> & WithContainers) | undefined
 ): string[] {
   const { config = [], optionalConfig = [] } = program ?? {}
   return [
     ...config.filter(name => !optionalConfig.includes(name)),
-    ...databasesOf(program).map(([name]) => `database.${name}`)
+    ...databasesOf(program).map(([name]) => `database.${name}`),
+    ...grantsOf(program)
   ]
 }
 

@@ -62,3 +62,9 @@ export const processName = z.string().regex(processNamePattern, 'must be a host 
 
 /** The name of a channel. */
 export const channelName = z.string().regex(channelPattern, 'must be a name such as beta or v1')
+
+/** A path inside an image. */
+export const absolutePath = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
+
+/** The name of a configuration value that a program declares. */
+export const valueName = z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')

@@ -1,6 +1,7 @@
 // With `overlap`, the authors allow a release to run at the same time as the one before it. This file has the conditions that a descriptor
 // shows. The driver of programs adds those that only a peer knows.
 
+import { grantsOf } from './container.js'
 import { membersPlaceholdersOf } from './member-placeholders.js'
 import { endpointsOf, isDirect, type Program } from './program.js'
 import { foldersOf } from './volumes.js'
@@ -23,6 +24,7 @@ export function obstacleToOverlap(program: Declared): string | undefined {
   if (getsDataFolder(program)) return 'uses the data folder'
   if (folder !== undefined) return `has the folder ${folder}`
   if (direct !== undefined) return `has the ${direct.kind} endpoint ${direct.name}`
+  if (grantsOf(program, 'outside').length > 0) return "uses the machine's network or devices"
   if (fixed !== undefined) return `has the fixed port ${fixed.port ?? ''}, and its command lacks {${fixed.name}}`
   // The peer could not tell which release has made a call, and so which contract the call has.
   return membersPlaceholdersOf(program).length > 0 ? 'calls other members' : undefined

@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { defined } from '../primitives/defined.js'
-import { className, hexDigest, processName } from './fields.js'
+import { containerSchema, hasContainers } from './container.js'
+import { absolutePath, className, hexDigest, processName, valueName } from './fields.js'
 
 /** A command line: the executable, then its arguments. No shell interprets it. */
 const command = z
@@ -30,7 +31,6 @@ function named<T extends z.ZodType>(entry: T) {
 }
 
 const variableName = z.string().regex(/^[^=\0]{1,200}$/, 'must be the name of an environment variable')
-const absolutePath = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
 
 /** What a container image says besides its command and its environment. */
 const image = z.strictObject({
@@ -49,7 +49,9 @@ const image = z.strictObject({
   /** The volume at each path of the image. `data` is the data folder. Without a volume, the image's own file is there, read-only. */
   mounts: z
     .record(absolutePath, z.strictObject({ volume: z.string().optional(), readOnly: z.boolean().optional() }))
-    .optional()
+    .optional(),
+  /** Absent if Instar 0.3.0 has built the release. Its image runs as one user. */
+  container: containerSchema.optional()
 })
 
 const volume = z.discriminatedUnion('kind', [
@@ -101,7 +103,7 @@ const furtherProcess = processFields.partial({ files: true }).extend({
   once: z.boolean().optional()
 })
 
-const config = z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100)
+const config = z.array(valueName).max(100)
 
 const programFields = processFields.extend({
   /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
@@ -180,6 +182,8 @@ export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly previous?: string
   /** The time limit for one check, if the operator has raised it. */
   readonly checkMs?: number
+  /** Set in an upgrade to containers from a release without them. The files in the volumes then get their owners. */
+  readonly setsOwners?: true
 }
 
 type FurtherProcess = Readonly<Omit<z.infer<typeof furtherProcess>, 'files'>>
@@ -294,6 +298,12 @@ function flawOfProcesses(program: Program): string | undefined {
       return `the process ${name} does not have the endpoint with the name port, so move its check ${ready} to one of its endpoints, or change it to a command`
     if (image !== undefined && program.image === undefined && process.files === program.files)
       return `the process ${name} has the settings of an image, so give it the files of that image too`
+    const shared = image?.container?.networkOf
+    const other = processes.find(each => each.name === shared)?.image?.container
+    if (shared !== undefined && (other === undefined || other.networkOf !== undefined || other.hostNetwork === true))
+      return `the process ${name} shares the network of ${shared}, so give that process a network of its own`
+    if (hasContainers(process) !== hasContainers(program))
+      return 'only some processes are containers, so release it again'
     for (const [path, { volume = 'data' }] of Object.entries(image?.mounts ?? {}))
       if (volume !== 'data' && program.volumes?.[volume]?.kind !== 'folder')
         return `the process ${name} mounts ${volume} at ${path}, so declare a folder volume with that name`

@@ -117,10 +117,10 @@ export function policyGate(
 export function downtimeGate(state: PeerState, progress: VersionProgress): GateState {
   const { version, rehearsal } = progress
   const { holdMs = Infinity } = state.config
-  const pauseMs = rehearsal.passed?.pauseMs ?? 0
+  const { pauseMs = 0, portWaitMs = 0 } = rehearsal.passed ?? {}
   const allowedMs = (state.lineage && upgradeAt(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
   if (
-    pauseMs <= Math.max(holdMs, allowedMs) ||
+    pauseMs - portWaitMs <= Math.max(holdMs, allowedMs) ||
     isWaived(progress, 'risk') ||
     effectivePolicy(state).windows !== undefined
   )

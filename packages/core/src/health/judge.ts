@@ -37,7 +37,7 @@ const noCallSignals = { figures: undefined, lastError: undefined, before: undefi
 export interface HealthSignals extends CallSignals<FailedCall> {
   /** Stalls, full memory and failed simulation objects count as crashes. */
   crashes: number
-  lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined } | undefined
+  lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined; readonly isFirstStart?: true } | undefined
   /** How often the previous version had crashed recently. */
   crashesBefore: number
   readonly probes: ProbeCounts
@@ -143,8 +143,9 @@ export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
 
 function crashCause(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
-  if (crashes < crashesMax || crashes <= crashesBefore || keptCrashingBefore(signals)) return undefined
-  const words = `it crashed ${crashes} times`
+  if (crashes < (lastCrash?.isFirstStart ? 1 : crashesMax) || crashes <= crashesBefore || keptCrashingBefore(signals))
+    return undefined
+  const words = crashes === 1 ? 'it ended during its first start' : `it crashed ${crashes} times`
   const cause = wholeWords(lastCrash?.cause ?? 'no cause is known')
   return {
     code: 'crashes',

@@ -1,4 +1,5 @@
 import { defined } from '../primitives/defined.js'
+import { hasContainers } from '../descriptor/container.js'
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import {
   bundleForPlatform,
@@ -64,7 +65,8 @@ export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: Class
   const { migrate = [], reverse = [], onUpgrade = [], migrations } = code.program
   const isNamed =
     migrations !== undefined || [...migrate, ...reverse, ...onUpgrade].some(word => word.includes('{previous}'))
-  return isNamed ? { ...code, program: { ...code.program, previous } } : code
+  const setsOwners = hasContainers(newer.program) && !hasContainers(older.program)
+  return { ...code, program: { ...code.program, ...(isNamed && { previous }), ...(setsOwners && { setsOwners }) } }
 }
 
 /** Returns the steps of the upgrade from the code `older` to a version, for a host plan. */

@@ -107,6 +107,7 @@ export type Fact =
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
    * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
+   * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that.
    * - `by` is the call that was running, if there was one and it is known.
    */
   | {
@@ -115,6 +116,7 @@ export type Fact =
       readonly cause: Reason
       readonly suspect?: number
       readonly crash?: true
+      readonly isFirstStart?: boolean
       readonly by?: FailedCall
     }
   /**

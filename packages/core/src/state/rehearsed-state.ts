@@ -9,6 +9,8 @@ export interface RehearsedState {
   readonly atMs: number
   /** The estimated time in milliseconds for which calls must wait during the upgrade. */
   readonly pauseMs: number
+  /** The part of `pauseMs` in which the peer waits for a service without a check. Docker would give errors to callers in that time. */
+  readonly portWaitMs?: number
   /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
   readonly transformMs: number
   /** The size of the copied state. */

@@ -1,4 +1,4 @@
-import { InstarError, requiredConfigOf, type HostPlan, type ObjectPlan } from '@instar/core'
+import { grantWords, InstarError, requiredConfigOf, type HostPlan, type ObjectPlan } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { ConfigValues } from '../definition/config.js'
 import { requiring } from '../definition/define-program.js'
@@ -85,6 +85,8 @@ export class Configs {
     const flaws = issues.map(({ path: [first] = [] }) => {
       if (first === undefined) return 'the configuration is not valid'
       const name = String(typeof first === 'object' ? first.key : first)
+      const allowed = grantWords(name)
+      if (allowed !== undefined) return `${name}=yes, which ${allowed}, is not set`
       return `${name} is not ${Object.hasOwn(this.#values, name) ? 'valid' : 'set'}`
     })
     return [...new Set(flaws)].join(' and ')

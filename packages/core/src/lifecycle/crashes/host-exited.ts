@@ -52,7 +52,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   }
   recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   if (by === undefined) countHostCrash(turn, cause)
-  crashedOnTrial(turn, cause, by)
+  crashedOnTrial(turn, cause, by, fact.isFirstStart)
 }
 
 /** Whether one of several processes has ended, and no callers wait for it. */

@@ -346,13 +346,13 @@ function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Ca
 }
 
 /** Counts a crash against the version on trial, and starts its `stableMs` period again. Does nothing if the trial ignores crashes. */
-export function crashedOnTrial(turn: Turn, cause: Reason, call?: FailedCall): void {
+export function crashedOnTrial(turn: Turn, cause: Reason, call?: FailedCall, isFirstStart = false): void {
   const { state } = turn
   const trial = state.versions.get(state.running)?.trial
   if (trial === undefined || isWaived(state.versions.get(state.running), 'health') || trial.failure !== undefined)
     return
   if (keptCrashingBefore(trial) || trialPolicy(state, state.running).off) return
-  trial.lastCrash = { cause, call }
+  trial.lastCrash = { cause, call, ...(isFirstStart && { isFirstStart }) }
   note(turn, state.running, { crashes: ++trial.crashes })
   restartStablePeriod(turn)
 }
