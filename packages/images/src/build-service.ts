@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { ProgramFiles } from '@instar/bundler'
-import { InstarError, isSameJson, messageOf, type Program } from '@instar/core'
-import { copyOf, nodeAt, put, realNames, type Content, type Folder } from './file-tree.js'
+import { InstarError, isSameJson, messageOf, type Container, type Program } from '@instar/core'
+import { contentAt, copyOf, nodeAt, put, realNames, type Content, type Folder } from './file-tree.js'
 import { bundleTree } from './image-bundle.js'
 import { processSettingsOf, type Overrides, type ProcessSettings } from './image-process.js'
 import { readImage, type Image } from './read-image.js'
@@ -21,8 +21,9 @@ export interface Service {
   readonly mounts?: Mounts
   /** The files of the project, by their path in the image. A folder replaces that of the image. */
   readonly files?: ReadonlyMap<string, Content | Folder>
-  /** Paths that get no volume, even if the image asks for one. */
-  readonly temporary?: readonly string[]
+  /** The paths at which the compose file mounts a folder of the machine. Docker copies no files of the image there. */
+  readonly bound?: readonly string[]
+  readonly container?: Container
 }
 
 /** A process, and what its image has said. */
@@ -73,14 +74,18 @@ export class ServiceBuilder {
       if (names.length > 0)
         this.hints.push(`${reference} sets ${names.join(', ')} differently for ${both}. All peers get the first.`)
     }
-    if (/(^|[\s/(])(ps|pgrep|pidof)(\s|$)/.test([settings.ready].flat().join(' ')))
-      this.hints.push(
-        `The health check of ${service.name ?? reference} looks for a process, but a check does NOT see the program's processes. Replace or disable it in a compose file.`
-      )
+    if (((contentAt(first.root, '/usr/bin/sudo')?.mode ?? 0) & 0o4000) !== 0)
+      this.hints.push(`In ${service.name ?? reference}, sudo works only for root: peers ignore the bit setuid.`)
     const files: Record<string, string> = {}
     for (const each of variants) files[each.platform] = await this.#bundle(each.root, service)
     const mounts = this.#mountsOf(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)
-    const image = { digest, ...settings.image, ...(Object.keys(mounts).length > 0 && { mounts }) }
+    const fills = Object.keys(mounts).filter(path => {
+      const hidden = nodeAt(first.root, realNames(first.root, path))
+      const isBound = service.bound?.some(each => nodeAt(first.root, realNames(first.root, each)) === hidden)
+      return mounts[path]?.volume !== undefined && hidden?.kind === 'folder' && hidden.entries.size > 0 && !isBound
+    })
+    const container = { ...settings.image.container, ...service.container, ...(fills.length > 0 && { fills }) }
+    const image = { digest, ...settings.image, container, ...(Object.keys(mounts).length > 0 && { mounts }) }
     return { process: { ...settings, files, image }, exposed: Object.keys(first.settings.ExposedPorts ?? {}) }
   }
 
@@ -100,10 +105,10 @@ export class ServiceBuilder {
 
   /** Gives a volume to each path for which the image asks. A path keeps the volume that it had, so that its data stays. */
   #mountsOf(service: Service, asked: readonly string[], root: Folder, earlier: ImageFields | undefined): Mounts {
-    const { name, temporary = [] } = service
+    const { name, container } = service
     const real = (path: string): string => `/${realNames(root, path).join('/')}`
     const mounts = Object.fromEntries(Object.entries(service.mounts ?? {}).map(([path, each]) => [real(path), each]))
-    const covered = [...Object.keys(mounts), ...temporary.map(real)]
+    const covered = [...Object.keys(mounts), ...Object.keys(container?.tmpfs ?? {}).map(real)]
     const paths = [...new Set(asked.map(real))].filter(path => !covered.some(each => `${path}/`.startsWith(`${each}/`)))
     const isFirst = name === undefined && earlier === undefined
     for (const path of paths) {
@@ -121,12 +126,6 @@ export class ServiceBuilder {
           ? `The image no longer asks for a volume at ${path}. The volume ${volume} stays there, with its data.`
           : `${path}${of} no longer has the volume ${volume}. Its data stays at the peers, but ${name} does NOT see it.`
       )
-    }
-    for (const [path, { volume }] of Object.entries(mounts)) {
-      const hidden = nodeAt(root, realNames(root, path))
-      const isNew = volume !== undefined && earlier?.mounts?.[path]?.volume !== volume
-      if (isNew && hidden?.kind === 'folder' && hidden.entries.size > 0)
-        this.hints.push(`The volume ${volume} hides the image's files in ${path}${of}. Peers do not copy them into it.`)
     }
     return mounts
   }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { basename, dirname, posix, resolve } from 'node:path'
 import * as z from 'zod'
 import { checkKeys, usedKeys } from './compose-keys.js'
 import { findCompose, type ComposeService } from './compose-tool.js'
@@ -12,8 +12,17 @@ const mountSchema = z.object({
   source: z.string().optional(),
   target: z.string(),
   read_only: z.union([z.boolean(), z.stringbool()]).optional(),
-  volume: z.object({ subpath: z.string().optional() }).optional()
+  volume: z.object({ subpath: z.string(), nocopy: z.boolean() }).partial().optional(),
+  tmpfs: z
+    .object({ size: z.coerce.string(), mode: z.union([z.number(), z.string()]) })
+    .partial()
+    .optional()
 })
+
+const secretSchema = z.preprocess(
+  entry => (typeof entry === 'string' ? { source: entry } : entry),
+  z.object({ source: z.string(), target: z.string().optional() })
+)
 
 /** An entry of a service's `volumes`. */
 export type ComposeMount = z.infer<typeof mountSchema>
@@ -23,6 +32,8 @@ export type ReadService = Omit<ComposeService, 'environment'> & {
   readonly name: string
   readonly env: Readonly<Record<string, string>>
   readonly volumes: readonly ComposeMount[]
+  /** The name of the value that the file at each path holds. */
+  readonly secrets: Readonly<Record<string, string>>
   /** Its further host names. */
   readonly aliases: readonly string[]
 }
@@ -40,11 +51,12 @@ export interface ComposeFile {
 
 type Fields = Readonly<Record<string, unknown>>
 
-/** Reads a compose file through Docker Compose. @throws Error */
-export async function readComposeFile(file: string, workplace: Workplace): Promise<ComposeFile> {
-  if (!existsSync(file)) throw new Error('there is no such file; correct the path')
+/** Reads a compose file and its overrides through Docker Compose. @throws Error */
+export async function readComposeFile(paths: readonly string[], workplace: Workplace): Promise<ComposeFile> {
+  const [file = ''] = paths
+  if (!paths.every(existsSync)) throw new Error('there is no such file; correct the path')
   const tool = await findCompose(workplace)
-  const merged = await tool.merge(file)
+  const merged = await tool.merge(paths)
   const all = Object.entries(merged.services)
   // `docker compose up` leaves these out too.
   const skipped = all.filter(([, { profiles }]) => Array.isArray(profiles) && profiles.length > 0).map(([name]) => name)
@@ -56,10 +68,11 @@ export async function readComposeFile(file: string, workplace: Workplace): Promi
   const expanded = await tool.expand({
     ...Object.fromEntries(skipped.map(name => [name, { image: 'none', profiles: ['none'] }])),
     ...Object.fromEntries(
-      [...prepared].map(([name, { volumes: _own, env_file: _files, networks: _, ...rest }]) => [name, rest])
+      [...prepared].map(([name, { volumes: _v, env_file: _e, networks: _n, secrets: _s, ...rest }]) => [name, rest])
     )
   })
-  const envFiles = [join(dirname(file), '.env')]
+  const secretFiles = Object.values(merged.secrets ?? {}).flatMap(each => each?.file ?? [])
+  const envFiles = ['.env', ...secretFiles].map(each => resolve(dirname(file), variables.fix(each, String)))
   const services: ReadService[] = []
   for (const [name, fields] of prepared) {
     const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
@@ -71,11 +84,13 @@ export async function readComposeFile(file: string, workplace: Workplace): Promi
       if (!(key in environment)) env[key] = variables.passed(key, isRequired)
     Object.assign(env, environment)
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
-    services.push({ ...service, name, env, volumes, aliases: aliasesOf(name, fields['networks'], expanded) })
+    const secrets = secretsOf(finish(fields['secrets'] ?? []), variables)
+    services.push({ ...service, name, env, volumes, secrets, aliases: aliasesOf(name, fields['networks'], expanded) })
   }
   const listed = (names: Iterable<string>, before: string): string[] =>
     [...names].length === 0 ? [] : [`${before}: ${[...names].join(', ')}.`]
   hints.push(
+    ...overrideHints(paths),
     ...listed(ignored, 'These keys change nothing at peers'),
     ...(JSON.stringify(merged['networks'] ?? {}).includes('"internal":true') ? [internalHint] : []),
     ...listed(skipped, 'These services have `profiles`, and are left out'),
@@ -87,8 +102,26 @@ export async function readComposeFile(file: string, workplace: Workplace): Promi
   return { services, required: [...variables.required].sort(), optional: variables.optional, envFiles, hints }
 }
 
-const internalHint =
-  'All services share one network, and can reach the internet. `internal: true` does NOT prevent that.'
+const internalHint = 'All services reach each other and the internet. `internal: true` does NOT prevent that.'
+
+/** Each secret becomes a value that operators must set. */
+function secretsOf(entries: unknown, variables: Variables): Record<string, string> {
+  const secrets: Record<string, string> = {}
+  for (const { source, target = source } of z.array(secretSchema).parse(entries)) {
+    const name = source.replace(/\W/g, '_')
+    variables.required.add(name)
+    secrets[posix.resolve('/run/secrets', target)] = name
+  }
+  return secrets
+}
+
+/** Docker Compose reads such a file by itself. But it often holds the settings of the author's own machine. */
+function overrideHints([file = '', ...named]: readonly string[]): string[] {
+  return ['compose', 'docker-compose']
+    .flatMap(name => ['yaml', 'yml'].map(ending => resolve(file, `../${name}.override.${ending}`)))
+    .filter(path => existsSync(path) && !named.includes(path))
+    .map(path => `${basename(path)} is LEFT OUT. To include it, name both files: ${basename(file)}:${basename(path)}.`)
+}
 
 /** Returns the used keys of a service without any variable. */
 function prepare(name: string, fields: Fields, variables: Variables): Fields {
@@ -133,7 +166,8 @@ function prepare(name: string, fields: Fields, variables: Variables): Fields {
 function withoutHostVariables(port: unknown, variables: Variables): unknown {
   const lacksValue = (text: unknown): boolean =>
     typeof text === 'string' && variables.fix(text, () => '$').includes('$')
-  if (typeof port === 'string') return lacksValue(port) ? port.match(/(?:\$\{[^}]*\}|[^:])+/g)?.at(-1) : port
+  if (typeof port === 'string' && lacksValue(port))
+    return `${port.startsWith('127.') ? '127.0.0.1::' : ''}${port.match(/(?:\$\{[^}]*\}|[^:])+/g)?.at(-1)}`
   if (typeof port !== 'object' || port === null) return port
   return Object.fromEntries(Object.entries(port).filter(([key, value]) => key === 'target' || !lacksValue(value)))
 }

@@ -5,15 +5,17 @@ export const usedKeys = new Set([
   ...['image', 'platform', 'command', 'entrypoint', 'environment', 'env_file', 'user', 'working_dir', 'healthcheck'],
   ...[
     'ports',
+    'expose',
     'volumes',
     'tmpfs',
+    'shm_size',
+    'secrets',
     'depends_on',
     'links',
     'container_name',
-    'hostname',
-    'stop_grace_period',
-    'stop_signal'
-  ]
+    'hostname'
+  ],
+  ...['extra_hosts', 'restart', 'stop_grace_period', 'stop_signal', 'network_mode', 'cap_add', 'devices']
 ])
 
 const always = (): boolean => true
@@ -23,41 +25,30 @@ const every = (pattern: RegExp) => (value: unknown) => [value].flat().every(each
 const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
   ...Object.fromEntries(
     [
-      ...['restart', 'build', 'pull_policy', 'develop', 'attach', 'labels', 'label_file', 'annotations', 'logging'],
-      ...['expose', 'init', 'tty', 'stdin_open', 'cap_drop', 'read_only', 'shm_size', 'ulimits', 'pids_limit', 'cpus'],
+      ...['build', 'pull_policy', 'develop', 'attach', 'labels', 'label_file', 'annotations', 'logging'],
+      ...['init', 'tty', 'stdin_open', 'cap_drop', 'read_only', 'ulimits', 'pids_limit', 'cpus'],
       ...['cpu_shares', 'mem_limit', 'mem_reservation', 'memswap_limit', 'mem_swappiness', 'oom_score_adj']
     ].map(key => [key, always])
   ),
   networks: value => !/"(ipv[46]_address|mac_address|link_local_ips)"/.test(JSON.stringify(value)),
-  network_mode: every(/^(bridge|service:.*)$/),
   security_opt: every(/^(no-new-privileges\b.*|(seccomp|apparmor)[:=]unconfined|label[:=]disable)$/),
-  // Docker grants these anyway. Files name them after `cap_drop: [ALL]`.
-  cap_add: every(/^(CAP_)?(CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|NET_BIND_SERVICE|SETGID|SETUID)$/i),
   privileged: every(/^false$/),
   scale: every(/^1$/),
   deploy: value => !/"devices"|"replicas":(?!1\b)/.test(JSON.stringify(value))
 }
 
-const useVariable = 'pass the value in `environment` as ${NAME}'
-const noDevices = 'peers give no devices to a program, so remove it'
-const noPrivileges = 'peers run images without privileges, so remove it'
+const noDevices = 'name the devices under `devices`'
 const runOnce = 'use a service on which others depend with `condition: service_completed_successfully`'
 const advice: Readonly<Record<string, string>> = {
-  secrets: useVariable,
   configs: 'mount the file under `volumes`, with :ro',
-  network_mode: 'remove it, and list the ports under `ports`',
   networks: 'remove the fixed addresses, and use the names of the services',
-  extra_hosts: `${useVariable}, with the address`,
   dns: "remove it, because peers use their machine's resolver",
-  devices: noDevices,
   gpus: noDevices,
   runtime: noDevices,
   deploy: 'remove `replicas` and `devices`, and write each copy as a service of its own',
   scale: 'write each copy as a service of its own',
-  privileged: noPrivileges,
-  cap_add: noPrivileges,
-  sysctls: noPrivileges,
-  group_add: 'all runs as one user, so remove it',
+  privileged: 'ask for what the service needs with `cap_add` and `devices`',
+  group_add: "remove it; a service with `devices` gets the groups of the peer's user",
   security_opt: 'peers use their own sandbox, so remove the profile',
   volumes_from: 'name the volumes under `volumes`',
   pre_start: runOnce,
@@ -78,7 +69,7 @@ export function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
     }
   }
   // Compose adds the name of the project by itself.
-  const { name: _name, ...others } = top
+  const { name: _name, secrets: _secrets, ...others } = top
   check('', others, key => key === 'version' || key === 'networks')
   for (const [name, volume] of Object.entries(volumes ?? {}))
     check(

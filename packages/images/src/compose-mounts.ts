@@ -62,10 +62,10 @@ export class ProjectMounts {
   }
 
   /** Returns the mounts of a service, and the files that go into its image. */
-  async of({ name, volumes, tmpfs }: ReadService): Promise<Pick<Service, 'mounts' | 'files' | 'temporary'>> {
+  async of({ name, volumes }: ReadService): Promise<Pick<Service, 'mounts' | 'files' | 'bound'>> {
     const mounts: Mounts = {}
     const files = new Map<string, Content | Folder>()
-    const temporary = tmpfs.map(each => each.replace(/:.*/s, ''))
+    const bound: string[] = []
     const isInVolume = (target: string) => volumes.some(each => target.startsWith(posix.join(each.target, '/')))
     for (const mount of volumes) {
       const { type, source, read_only: isReadOnly = false } = mount
@@ -75,8 +75,8 @@ export class ProjectMounts {
       if (!target.startsWith('/') || target === '/') throw refuse('its target is not a folder of the image; correct it')
       if (!['bind', 'volume', 'tmpfs'].includes(type) || mount.volume?.subpath !== undefined)
         throw refuse('they know only whole volumes and files of the project; use one of these')
-      if (type === 'tmpfs') temporary.push(target)
-      else if (path !== undefined && clockFiles.test(target) && !isInside(this.#project, path))
+      if (type === 'tmpfs') continue
+      if (path !== undefined && clockFiles.test(target) && !isInside(this.#project, path))
         this.#lists.ignored.add(target)
       else if (path !== undefined && this.#isPublished(mount, path, refuse)) {
         files.set(target, await this.#publish(path, target, refuse))
@@ -84,12 +84,13 @@ export class ProjectMounts {
         else this.#lists.written.add(relative(this.#project, path))
       } else {
         const volume = this.#volumeFor(name, target, path, source)
+        if (path !== undefined || mount.volume?.nocopy === true) bound.push(target)
         if (path !== undefined && !this.#writable.includes(path) && volume !== 'data') this.kept.add(volume)
         if (this.#init.earlierVolume(name, target) !== volume) this.#lists.empty.add(`${volume} (${target} of ${name})`)
         mounts[target] = { volume, ...(isReadOnly && { readOnly: true }) }
       }
     }
-    return { mounts, files, temporary }
+    return { mounts, files, bound }
   }
 
   /** Returns the real path of a mount's source, or undefined for a named volume. */

@@ -1,6 +1,7 @@
 import { dirname, resolve } from 'node:path'
 import { defined, InstarError, mainEndpoint, messageOf, processesOf, type Program } from '@instar/core'
 import { ServiceBuilder, type BuiltService } from './build-service.js'
+import { containerHints, containerOf } from './compose-container.js'
 import { readComposeFile, type ReadService } from './compose-file.js'
 import { ProjectMounts } from './compose-mounts.js'
 import { endpointsFor, kindOf, type Endpoints, type Port } from './image-ports.js'
@@ -11,7 +12,12 @@ import { registryPrefix } from './image-store.js'
 /** A compose file can name files of its project. `privateFolders` must never be among them. */
 type ComposeRelease = ImageRelease & { readonly privateFolders: readonly string[] }
 
-/** Makes a program of a compose file, with a process for each service. @throws InstarError BundleBuildFailed */
+/**
+ * Makes a program of a compose file, with a process for each service.
+ *
+ * @param file can be followed by overrides, with colons between them as in `COMPOSE_FILE`. Their paths start at the first file's folder
+ * @throws InstarError BundleBuildFailed
+ */
 export async function buildCompose(file: string, release: ComposeRelease): Promise<ImageProgram> {
   try {
     return await build(file, release)
@@ -25,8 +31,12 @@ async function build(
   file: string,
   { chosen, earlier, workplace, privateFolders }: ComposeRelease
 ): Promise<ImageProgram> {
-  const project = dirname(file)
-  const compose = await readComposeFile(file, workplace)
+  const paths = file.split(/(?<=\.ya?ml):/)
+  const project = dirname(paths[0] ?? file)
+  const compose = await readComposeFile(
+    paths.map(each => resolve(project, each)),
+    workplace
+  )
   const { services, required, optional } = compose
   const once = services.flatMap(({ depends_on }) =>
     Object.keys(depends_on).filter(name => depends_on[name]?.condition === 'service_completed_successfully')
@@ -45,9 +55,9 @@ async function build(
   const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierVolume })
   // All mounts are checked before the first download.
   const mounted = []
-  for (const service of services) mounted.push({ service, ...(await mounts.of(service)) })
+  for (const service of services)
+    mounted.push({ service, container: containerOf(service), ...(await mounts.of(service)) })
   const builder = new ServiceBuilder(workplace)
-  const built = new Map<string, BuiltService>()
   const processes: NonNullable<Program['processes']> = {}
   for (const { service, ...rest } of mounted) {
     const { name, image, platform, aliases, depends_on, stop_grace_period: grace } = service
@@ -56,8 +66,11 @@ async function build(
       { name, reference, platform, overrides: overridesOf(service), ...rest },
       before.get(name)
     )
-    built.set(name, own)
-    const after = Object.keys(depends_on).filter(each => services.some(other => other.name === each))
+    builder.hints.push(...containerHints(name, rest.container))
+    // This service may be the one that opens the ports of a shared network.
+    const isShared = (each: string) =>
+      each === rest.container.networkOf && depends_on[each]?.condition === 'service_started'
+    const after = Object.keys(depends_on).filter(each => !isShared(each) && services.some(other => other.name === each))
     const { ready, readyMs, ...process } = own.process
     processes[name] = {
       ...process,
@@ -68,12 +81,12 @@ async function build(
     }
   }
   const { [main]: first, ...others } = processes
-  const gone = [...before.keys()].filter(name => earlier?.image !== undefined && !built.has(name))
+  const gone = [...before.keys()].filter(name => earlier?.image !== undefined && !(name in processes))
   builder.hints.push(
     ...compose.hints,
     ...mounts.hints,
     ...gone.map(name => `The service ${name} is gone. The data in its volumes stays at the peers.`),
-    ...portHints(built, endpoints, earlier)
+    ...portHints(endpoints, earlier)
   )
   const program: Program = {
     ...(first as BuiltService['process']),
@@ -91,8 +104,8 @@ async function build(
 }
 
 function overridesOf(service: ReadService): Overrides {
-  const { test, disable, interval, start_period, retries } = service.healthcheck
-  const [Interval, StartPeriod] = [interval, start_period].map(each =>
+  const { test, disable, interval, timeout, start_period, retries } = service.healthcheck
+  const [Interval, Timeout, StartPeriod] = [interval, timeout, start_period].map(each =>
     each === undefined ? each : nanosecondsOf(each)
   )
   return {
@@ -104,6 +117,7 @@ function overridesOf(service: ReadService): Overrides {
     Healthcheck: defined({
       Test: disable === true ? ['NONE'] : (test ?? undefined),
       Interval,
+      Timeout,
       StartPeriod,
       Retries: retries
     }),
@@ -124,17 +138,16 @@ function nanosecondsOf(text: string): number {
 /** Returns each published port once, ordered by its number at the host. */
 function portsOf(services: readonly ReadService[]): Port[] {
   const ports = new Map<string, Port & { readonly outer: number }>()
-  for (const { name: process, ports: published } of services)
-    for (const { target: port, published: text = '', protocol = 'tcp', app_protocol: said, name } of published) {
+  for (const { name: process, ports: published } of services.filter(each => each.network_mode !== 'host'))
+    for (const { target: port, published: text = '', protocol = 'tcp', ...rest } of published) {
+      const { host_ip: host = '', app_protocol: said, name } = rest
       const outer = Number.parseInt(text) || port
       const guess = kindOf(outer, protocol) === 'tcp' ? 'tcp' : kindOf(port, protocol)
       const kind = said === undefined || protocol === 'udp' ? guess : said === 'http' || said === 'grpc' ? said : 'tcp'
-      const other = ports.get(`${port}/${protocol}`)?.process
-      if (other === undefined) ports.set(`${port}/${protocol}`, { port, kind, process, outer, ...defined({ name }) })
-      else if (other !== process)
-        throw new Error(
-          `${other} and ${process} both listen on port ${port}, but all services share one network; change one port`
-        )
+      const key = `${process} ${port}/${protocol}`
+      const isLocal = /^(127\.|::1$)/.test(host)
+      if (ports.get(key)?.isLocal !== false)
+        ports.set(key, { port, kind, process, outer, isLocal, ...defined({ name }) })
     }
   return [...ports.values()].sort((a, b) => a.outer - b.outer).map(({ outer: _outer, ...port }) => port)
 }
@@ -149,25 +162,11 @@ function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: 
   return main
 }
 
-function portHints(
-  built: ReadonlyMap<string, BuiltService>,
-  endpoints: Endpoints,
-  earlier: Program | undefined
-): string[] {
-  const uses = [...built].flatMap(([name, { process, exposed }]) => exposed.map(port => ({ name, port, process })))
-  const clashes = [...Map.groupBy(uses, each => each.port)].filter(
-    ([, all]) =>
-      new Set(all.map(({ process }) => JSON.stringify(process.run))).size < all.length ||
-      new Set(all.map(({ process }) => process.image.digest)).size > 1
-  )
+function portHints(endpoints: Endpoints, earlier: Program | undefined): string[] {
   const gone = Object.keys(earlier?.endpoints ?? {}).filter(name => !(name in endpoints))
   return [
-    ...clashes.map(
-      ([port, all]) =>
-        `${all.map(each => each.name).join(' and ')} expose ${port}. All services share one network, so only one can listen there.`
-    ),
     ...gone.map(name => `The endpoint ${name} is gone, and its callers will fail.`),
-    ...(Object.keys(endpoints).length === 0 ? ['No service has `ports`, so no caller can reach the program.'] : []),
+    ...(Object.keys(endpoints).length === 0 ? ['No service has `ports`, so the program has no endpoint.'] : []),
     ...(Object.keys(endpoints).length > 1
       ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
       : [])

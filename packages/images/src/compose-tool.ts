@@ -11,7 +11,8 @@ import { runTool, type Workplace } from './workplace.js'
 const fields = z.record(z.string(), z.unknown())
 const mergedSchema = z.looseObject({
   services: z.record(z.string(), fields),
-  volumes: z.record(z.string(), fields.nullable()).nullish()
+  volumes: z.record(z.string(), fields.nullable()).nullish(),
+  secrets: z.record(z.string(), z.object({ file: z.string().optional() }).nullable()).nullish()
 })
 
 /** A compose file as one document. Its variables and most short forms are unchanged. */
@@ -32,15 +33,30 @@ const serviceSchema = z.object({
   hostname: z.string().optional(),
   links: z.array(z.string()).default([]),
   tmpfs: z.array(z.string()).default([]),
+  shm_size: z.coerce.string().optional(),
+  restart: z.string().optional(),
+  network_mode: z.string().optional(),
+  expose: z.array(z.coerce.string()).default([]),
+  extra_hosts: z.array(z.string()).default([]),
+  cap_add: z.array(z.string()).default([]),
+  devices: z.array(z.object({ source: z.string(), target: z.string().optional() })).default([]),
   depends_on: z.record(z.string(), z.object({ condition: z.string() })).default({}),
   healthcheck: z
-    .object({ test: words, disable: z.boolean(), interval: z.string(), start_period: z.string(), retries: z.number() })
+    .object({
+      test: words,
+      disable: z.boolean(),
+      interval: z.string(),
+      timeout: z.string(),
+      start_period: z.string(),
+      retries: z.number()
+    })
     .partial()
     .default({}),
   ports: z
     .array(
       z.object({
         target: z.number(),
+        host_ip: z.string().optional(),
         published: z.string().optional(),
         protocol: z.string().optional(),
         app_protocol: z.string().optional(),
@@ -55,7 +71,8 @@ export type ComposeService = z.infer<typeof serviceSchema>
 
 /** The two ways in which Instar runs `docker compose config`. */
 export interface ComposeTool {
-  readonly merge: (file: string) => Promise<MergedFile>
+  /** Each file overrides those before it. */
+  readonly merge: (files: readonly string[]) => Promise<MergedFile>
   /** The services must contain no variable. */
   readonly expand: (services: Readonly<Record<string, object>>) => Promise<Record<string, ComposeService>>
 }
@@ -77,24 +94,24 @@ export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
   const { PATH, HOME, DOCKER_CONFIG } = workplace.env
   const options = { cwd, env: defined({ PATH, HOME, DOCKER_CONFIG }) }
   for (const tool of [['docker-compose'], ['docker', 'compose']]) {
-    const config = async <T>(schema: z.ZodType<T>, file: string, ...flags: string[]): Promise<T> => {
-      const before = ['--env-file', '/dev/null', '--project-name', 'instar', '--file', file]
+    const config = async <T>(schema: z.ZodType<T>, files: readonly string[], ...flags: string[]): Promise<T> => {
+      const before = ['--env-file', '/dev/null', '--project-name', 'instar', ...files.flatMap(file => ['--file', file])]
       const out = await runTool([...tool, ...before, 'config', '--format', 'json', ...flags], options)
       return parseDocument(schema, out ?? Buffer.alloc(0), 'the output of Docker Compose')
     }
-    const merge = async (file: string): Promise<MergedFile> => {
-      assertNoInclude(file)
-      return config(mergedSchema, file, '--no-interpolate', '--no-env-resolution', '--no-normalize')
+    const merge = async (files: readonly string[]): Promise<MergedFile> => {
+      for (const file of files) assertNoInclude(file)
+      return config(mergedSchema, files, '--no-interpolate', '--no-env-resolution', '--no-normalize')
     }
     // A missing or old tool fails here.
-    const tried = await merge(join(cwd, 'trial.yaml')).catch(() => undefined)
+    const tried = await merge([join(cwd, 'trial.yaml')]).catch(() => undefined)
     if (tried === undefined || JSON.stringify(tried).includes(trialValue)) continue
     return {
       merge,
       async expand(services) {
         const file = join(cwd, 'services.json')
         writeFileSync(file, JSON.stringify({ services }))
-        return (await config(z.object({ services: z.record(z.string(), serviceSchema) }), file)).services
+        return (await config(z.object({ services: z.record(z.string(), serviceSchema) }), [file])).services
       }
     }
   }

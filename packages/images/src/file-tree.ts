@@ -5,8 +5,13 @@ import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { entriesOf, namesOf, type TarEntry } from './tar-file.js'
 import type { Workplace } from './workplace.js'
 
+/** The user and the group of an entry. Default: root. */
+interface Owned {
+  owner?: [uid: number, gid: number] | undefined
+}
+
 /** A file on the author's disk. All hard links to a file share this object, and a later layer never changes it. */
-export interface Content {
+export interface Content extends Owned {
   readonly file: string
   readonly bytes: number
   readonly mode: number
@@ -14,7 +19,7 @@ export interface Content {
 }
 
 /** `layer` is the number of the last layer that has written the folder, or something in it. */
-export interface Folder {
+export interface Folder extends Owned {
   readonly kind: 'folder'
   readonly entries: Map<string, TreeNode>
   mode: number
@@ -25,7 +30,7 @@ export interface Folder {
 export type TreeNode =
   | Folder
   | { readonly kind: 'file'; readonly content: Content; readonly layer: number }
-  | { readonly kind: 'symlink'; readonly target: string; readonly layer: number }
+  | ({ readonly kind: 'symlink'; readonly target: string; readonly layer: number } & Owned)
 
 /** Creates an empty folder. */
 export function createFolder(layer = 0): Folder {
@@ -57,7 +62,7 @@ export async function applyLayer(
       const folder = nodeAt(root, parent)
       if (folder?.kind === 'folder') hideLower(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
     } else if (header.type === 'directory' || header.name.endsWith('/'))
-      makeFolder(root, names, layer).mode = header.mode
+      Object.assign(makeFolder(root, names, layer), { mode: header.mode, owner: ownerOf(header) })
     else put(root, names, await nodeOf(entry, root, layer, newPath))
   }
 }
@@ -70,7 +75,7 @@ async function nodeOf(
   newPath: () => string
 ): Promise<TreeNode | undefined> {
   const { name, type, linkname, mode, size, mtime, pax } = header
-  if (type === 'symlink') return { kind: 'symlink', target: linkname, layer }
+  if (type === 'symlink') return { kind: 'symlink', target: linkname, layer, owner: ownerOf(header) }
   if (type === 'character-device' || type === 'block-device' || type === 'fifo') return undefined
   if (type === 'link') {
     const first = nodeAt(root, namesOf(linkname))
@@ -89,7 +94,13 @@ async function nodeOf(
     closeSync(descriptor)
   }
   const seconds = Math.min(Math.max(0, Math.floor(mtime.getTime() / 1000) || 0), 2 ** 32)
-  return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds }, layer }
+  return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds, owner: ownerOf(header) }, layer }
+}
+
+/** A container has 65,536 ids. Higher ones come from the machine that has built the image, and become `nobody`. */
+function ownerOf({ uid, gid }: TarEntry['header']): Owned['owner'] {
+  const fit = (id: number): number => (id <= 65_535 ? id : 65_534)
+  return uid === 0 && gid === 0 ? undefined : [fit(uid), fit(gid)]
 }
 
 /** Removes what lower layers have put into a folder, under one name or all. A whiteout never affects its own layer. */

@@ -37,15 +37,15 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     return join(folder, path)
   }
-  // One real user owns all files. The image's root could read, write and run them whatever their modes say, so the owner gets these rights.
+  // The peer's user owns the files of a bundle, and must be able to read and delete them. So each owner gets these rights.
   const entries = nodes.map(([path, node]): ImageEntry => {
-    if (node.kind === 'folder') return { kind: 'folder', path, mode: (node.mode & 0o1777) | 0o700 }
-    if (node.kind === 'symlink') return { kind: 'symlink', path, target: node.target }
+    if (node.kind === 'folder') return { kind: 'folder', path, mode: (node.mode & 0o1777) | 0o700, owner: node.owner }
+    if (node.kind === 'symlink') return { kind: 'symlink', path, target: node.target, owner: node.owner }
     const { content } = node
     const target = firstPaths.get(content) ?? path
     if (target !== path) return { kind: 'hardlink', path, target }
     const mode = (content.mode & 0o777) | ((content.mode & 0o111) === 0 ? 0o600 : 0o700)
-    const entry = { kind: 'file', path, mode, ...defined({ mtime: content.mtime }) } as const
+    const entry = { kind: 'file', path, mode, ...defined({ mtime: content.mtime, owner: content.owner }) } as const
     if (own.has(content)) {
       linkSync(content.file, place(path))
       sizes.set(path, content.bytes)

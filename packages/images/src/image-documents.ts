@@ -32,6 +32,7 @@ export const dockerArchiveSchema = z.array(
 const healthcheck = z.object({
   Test: words,
   Interval: z.number().optional(),
+  Timeout: z.number().optional(),
   StartPeriod: z.number().optional(),
   Retries: z.number().optional()
 })

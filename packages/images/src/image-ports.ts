@@ -10,12 +10,14 @@ export interface Port {
   readonly process?: string
   /** The name that the author has given. */
   readonly name?: string
+  /** Whether the compose file publishes the port only on loopback. */
+  readonly isLocal?: boolean
 }
 
 /** Ports whose usual protocol is not plain HTTP: mail, SSH, DNS, TLS, LDAP, databases, queues and file sharing. */
 const otherProtocols = new Set([
   21, 22, 25, 53, 110, 143, 389, 443, 445, 465, 587, 636, 853, 993, 995, 1025, 1433, 1883, 2222, 3306, 4222, 5222, 5432,
-  5672, 6379, 6881, 8443, 8883, 9092, 9443, 11211, 22000, 25565, 27017, 51413
+  5672, 6379, 6881, 8443, 8448, 8883, 9092, 9443, 11211, 22000, 25565, 27017, 51413
 ])
 
 /** Guesses the kind of an endpoint, because an image says only whether a port has TCP or UDP. */
@@ -32,18 +34,25 @@ export function mainPortOf(ports: readonly Port[]): Port | undefined {
 /** Names the endpoints. Operators have bound them by name, so a port keeps the name that it had in the last release. */
 export function endpointsFor(ports: readonly Port[], earlier: Program | undefined): Endpoints {
   const given = ports.map(each => each.name)
-  const knownName = ({ port, kind, name }: Port): string | undefined =>
-    name ??
-    Object.entries(earlier?.endpoints ?? {}).find(
-      ([old, each]) => each.port === port && (each.kind === 'udp') === (kind === 'udp') && !given.includes(old)
-    )?.[0]
+  // Operators make the main endpoint public, so an admin page on loopback must not get that place.
+  const open = ports.filter(each => each.isLocal !== true && each.kind !== 'udp')
+  const mayBeMain = (port: Port): boolean => open.length === 0 || open.includes(port)
+  const isSame = (a: Port, b: Endpoints[string]) => a.port === b.port && (a.kind === 'udp') === (b.kind === 'udp')
+  const isShared = (port: Port): boolean => ports.some(other => other !== port && isSame(port, other))
+  const knownName = (port: Port): string | undefined => {
+    const same = Object.entries(earlier?.endpoints ?? {}).filter(([, old]) => isSame(port, old))
+    // The service may have got another name.
+    const own = same.length === 1 && !isShared(port) ? same : same.filter(([, old]) => old.process === port.process)
+    return port.name ?? own.find(([old]) => !given.includes(old) && (old !== mainEndpoint || mayBeMain(port)))?.[0]
+  }
   const hasMain = ports.some(each => knownName(each) === mainEndpoint)
-  const main = hasMain ? undefined : mainPortOf(ports.filter(each => knownName(each) === undefined))
+  const main = hasMain ? undefined : mainPortOf(ports.filter(each => knownName(each) === undefined && mayBeMain(each)))
   const endpoints: Endpoints = {}
   for (const each of ports) {
-    const { name: _name, ...endpoint } = each
-    const name =
-      knownName(each) ?? (each === main ? mainEndpoint : `${each.kind === 'udp' ? 'udp' : 'port'}_${each.port}`)
+    const { name: _name, isLocal: _isLocal, ...endpoint } = each
+    const owner = isShared(each) ? `_${each.process?.toLowerCase().replace(/\W/g, '_').slice(0, 20)}` : ''
+    const numbered = `${each.kind === 'udp' ? 'udp' : 'port'}_${each.port}${owner}`
+    const name = knownName(each) ?? (each === main ? mainEndpoint : numbered)
     if (Object.hasOwn(endpoints, name)) throw new Error(`two ports have the name ${name}; rename one of them`)
     endpoints[name] = endpoint
   }

@@ -28,18 +28,31 @@ export function processSettingsOf(own: ImageSettings, given: Overrides, root: Fo
     ? [...given.Entrypoint.filter((word, i) => i > 0 || word !== ''), ...(given.Cmd ?? [])]
     : [...(own.Entrypoint ?? []), ...(given.Cmd ?? own.Cmd ?? [])]
   if (run.length === 0) throw new Error('it has no command; give one')
-  const { uid, gid, home } = userOf(given.User ?? own.User ?? '', root)
+  const { uid, gid, groups, home } = userOf(given.User ?? own.User ?? '', root)
   const variables = (own.Env ?? []).flatMap((text): Array<[string, string]> => {
     const at = text.indexOf('=')
     return at < 1 ? [] : [[text.slice(0, at), text.slice(at + 1)]]
   })
   const cwd = posix.resolve('/', given.WorkingDir ?? own.WorkingDir ?? '')
   const stopSignal = signalOf(given.StopSignal ?? own.StopSignal ?? '')
+  const check = { ...own.Healthcheck, ...given.Healthcheck }
+  const checked = checkOf(check, own.Shell ?? ['/bin/sh', '-c'])
+  const container = defined({
+    exposes: Object.keys(own.ExposedPorts ?? {}).some(port => !port.endsWith('/udp')) || undefined,
+    groups: groups.length === 0 ? undefined : groups,
+    checkMs: checked.ready && check.Timeout ? Math.ceil(Math.min(check.Timeout / 1e6, 3_600_000)) : undefined
+  })
   return {
     run,
     env: { PATH: pathDefault, HOME: home, ...Object.fromEntries(variables), ...given.env },
-    image: defined({ cwd: cwd === '/' ? undefined : cwd, uid: uid || undefined, gid: gid || undefined, stopSignal }),
-    ...checkOf({ ...own.Healthcheck, ...given.Healthcheck }, own.Shell ?? ['/bin/sh', '-c'])
+    image: defined({
+      cwd: cwd === '/' ? undefined : cwd,
+      uid: uid || undefined,
+      gid: gid || undefined,
+      stopSignal,
+      container
+    }),
+    ...checked
   }
 }
 
@@ -58,19 +71,24 @@ function checkOf(
 }
 
 /** Looks up `user` or `user:group` in the image's own files. Both can be numbers. */
-function userOf(text: string, root: Folder): { readonly uid: number; readonly gid: number; readonly home: string } {
+function userOf(text: string, root: Folder): { uid: number; gid: number; groups: number[]; home: string } {
   const [user = '', group = ''] = text.split(':')
-  const find = (file: string, name: string): string[] => {
+  const rowsOf = (file: string): string[][] => {
     const content = contentAt(root, file)
     const lines = content === undefined ? [] : readFileSync(content.file, 'utf8').split('\n')
+    return lines.map(line => line.split(':'))
+  }
+  const find = (file: string, name: string): string[] => {
     const isNumber = /^\d+$/.test(name)
-    const row = lines.map(line => line.split(':')).find(each => each[isNumber ? 2 : 0] === name)
+    const row = rowsOf(file).find(each => each[isNumber ? 2 : 0] === name)
     if (row !== undefined || isNumber || name === 'root') return row ?? [name, '', isNumber ? name : '0']
     throw new Error(`its ${file} has no ${name}; give the user and the group as numbers`)
   }
-  const [, , uid, ownGid = '0', , home = ''] = find('/etc/passwd', user || '0')
+  const [name = '', , uid, ownGid = '0', , home = ''] = find('/etc/passwd', user || '0')
   const gid = group === '' ? ownGid : find('/etc/group', group)[2]
-  return { uid: Number(uid), gid: Number(gid), home: home || (uid === '0' ? '/root' : '/') }
+  const memberships = group === '' ? rowsOf('/etc/group').filter(row => row[3]?.split(',').includes(name)) : []
+  const groups = memberships.map(row => Number(row[2]))
+  return { uid: Number(uid), gid: Number(gid), groups, home: home || (uid === '0' ? '/root' : '/') }
 }
 
 function signalOf(text: string): string | undefined {

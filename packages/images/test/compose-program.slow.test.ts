@@ -81,7 +81,6 @@ describe('a compose file', needs('docker-compose'), () => {
         migrate: { run: ['migrate'], once: true, after: ['db'] }
       }
     })
-    expect(notes).toContain('These keys change nothing at peers: restart.')
     expect(notes).toContain('left out: tools.')
   })
 
@@ -224,12 +223,10 @@ describe('a compose file', needs('docker-compose'), () => {
     ['volumes: ["./conf:/conf:ro", "./conf/data:/data"]', 'it would publish data'],
     ['volumes: ["/etc/passwd:/etc/passwd:ro"]', 'it is no file of the project'],
     ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', 'a program gets no part of their machine'],
-    [
-      'network_mode: host, devices: [/dev/dri]',
-      /services.web.devices \(.*services.web.network_mode \(remove it, and list/
-    ],
+    ['privileged: true', 'services.web.privileged (ask for'],
+    ['network_mode: none', 'services.web.network_mode none'],
     ['user: "${UID}"', 'services.web.user needs the value of UID'],
-    ['ports: ["80:80"] }, two: { image: ./app, ports: ["81:80"]', 'two and web both listen on port 80']
+    ['cap_add: [ALL]', 'name each capability']
   ])('is refused with %s', async (fields, text) => {
     const build = await createProject({ '.env': 'A=1', 'conf/values': 'B=2' })
     symlinkSync('.env', join(build.folder, 'alias'))
@@ -244,9 +241,36 @@ describe('a compose file', needs('docker-compose'), () => {
     expect([program.run.at(-1), notes.includes('CUTS the command of web at its first &')]).toEqual([last, isCut])
   })
 
-  it('warns if no caller can reach it, and of a check that looks for a process', async () => {
-    const { notes } = await (await createProject())(web('healthcheck: { test: "ps aux | grep [s]erve" }'))
-    expect(notes).toMatch(/check of web looks for a process.*No service has `ports`/s)
+  it('warns if it has no endpoint, and of keys that change nothing', async () => {
+    const { notes } = await (await createProject())(web('init: true'))
+    expect(notes).toMatch(/change nothing at peers: init.*No service has `ports`/s)
+  })
+
+  it('never makes a port on loopback the main endpoint, also if it has been that', async () => {
+    const build = await createProject()
+    const first = await build(web('ports: ["127.0.0.1:81:81"]'))
+    expect(first.program.endpoints).toMatchObject({ port: { port: 81 } })
+    for (const earlier of [undefined, first.program])
+      expect(
+        (await build(web('ports: ["127.0.0.1:${ADMIN}:81", "8080:8080"]'), earlier)).program.endpoints
+      ).toMatchObject({ port: { port: 8080 }, port_81: { port: 81 } })
+  })
+
+  it('lets two services publish the same inner port', async () => {
+    const build = await createProject()
+    const text = web('ports: ["80:80"] }, two: { image: ./app, ports: ["81:80"]')
+    const { program } = await build(text)
+    expect(program.endpoints).toMatchObject({ port: { process: 'web' }, port_80_two: { process: 'two' } })
+    expect((await build(text, program)).program.endpoints).toEqual(program.endpoints)
+  })
+
+  it('never publishes the file of a secret', async () => {
+    const build = await createProject({ 'conf/key': 'top secret' })
+    const withSecret = (more: string) => `${web(`secrets: [api-key]${more}`)}\nsecrets: { api-key: { file: conf/key } }`
+    const { program, files } = await build(withSecret(''))
+    expect(program.config).toEqual(['api_key'])
+    expect(JSON.stringify([program, files])).not.toContain('top secret')
+    await expect(build(withSecret(', volumes: ["./conf:/conf:ro"]'))).rejects.toThrow('would publish your values')
   })
 
   it('keeps the names of its endpoints in a later release, and says what is gone', async () => {

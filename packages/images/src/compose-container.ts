@@ -1,0 +1,50 @@
+import { defaultCapabilities, defined, type Container } from '@instar/core'
+import type { ReadService } from './compose-file.js'
+
+/** Returns what a compose file says about the container of a service. @throws Error */
+export function containerOf(service: ReadService): Container {
+  const { name, network_mode: mode = 'bridge', restart = '' } = service
+  const added = service.cap_add.map(each => each.toUpperCase().replace(/^CAP_/, ''))
+  if (!/^(bridge|host|service:.+)$/.test(mode))
+    throw new Error(`peers cannot run services.${name}.network_mode ${mode}; remove it`)
+  if (added.includes('ALL')) throw new Error(`peers cannot run services.${name}.cap_add ALL; name each capability`)
+  const hosts = service.extra_hosts.map(each => each.replace(/[[\]]/g, '').split('=') as [string, string])
+  return defined({
+    exposes: service.expose.some(port => !port.endsWith('/udp')) || undefined,
+    restarts: ['always', 'unless-stopped'].includes(restart) || undefined,
+    hostname: service.hostname,
+    tmpfs: unlessEmpty(tmpfsOf(service)),
+    hosts: unlessEmpty(Object.fromEntries(hosts)),
+    secrets: unlessEmpty(service.secrets),
+    networkOf: /^service:(.+)/.exec(mode)?.[1],
+    hostNetwork: mode === 'host' || undefined,
+    capabilities: unlessEmpty(added.filter(each => !defaultCapabilities.includes(each))),
+    devices: unlessEmpty(
+      Object.fromEntries(service.devices.map(each => [each.target ?? each.source, each.source.replace(/\/$/, '')]))
+    )
+  })
+}
+
+/** Returns the plan's notes on the ways in which a container differs from Docker's. */
+export function containerHints(name: string, { hostNetwork, capabilities }: Container): string[] {
+  const network = `${name} has no endpoints, because its callers reach it directly. They do NOT wait during a switch. It cannot open ports below 1024.`
+  const limited = `The capabilities of ${name} do NOT reach the machine's network or clock, and only its root can use them.`
+  return [...(hostNetwork ? [network] : []), ...(capabilities ? [limited] : [])]
+}
+
+function tmpfsOf({ tmpfs, volumes, shm_size }: ReadService): Record<string, string[]> {
+  const folders: Record<string, string[]> = shm_size === undefined ? {} : { '/dev/shm': [`size=${shm_size}`] }
+  for (const [path = '', options] of tmpfs.map(each => each.split(':'))) folders[path] = options?.split(',') ?? []
+  for (const { target, tmpfs: { size, mode } = {} } of volumes.filter(each => each.type === 'tmpfs'))
+    folders[target] = [size ? `size=${bytesOf(size)}` : [], mode ? `mode=${mode.toString(8)}` : []].flat()
+  return folders
+}
+
+/** Reads a size such as `1.5gb`. */
+function bytesOf(text: string): number {
+  return Math.round(Number.parseFloat(text) * 1024 ** ' kmgt'.indexOf(/[kmgt]/.exec(text.toLowerCase())?.[0] ?? ' '))
+}
+
+function unlessEmpty<T extends object>(entries: T): T | undefined {
+  return Object.keys(entries).length === 0 ? undefined : entries
+}
