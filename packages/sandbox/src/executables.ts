@@ -3,7 +3,7 @@ import { delimiter, isAbsolute, join } from 'node:path'
 
 /** Returns the peer's `PATH` behind the usual folders, for tools that every Linux has. */
 export function systemPath(): string {
-  return `/usr/bin:/bin:${process.env['PATH'] ?? ''}`
+  return `/usr/bin:/bin:/usr/sbin:/sbin:${process.env['PATH'] ?? ''}`
 }
 
 /** Returns the path of a tool, or undefined if it is not installed. */

@@ -1,5 +1,20 @@
 export { followLines, HostOutput } from './host-output.js'
-export { type ImageRoot, resolveInRoot } from './image-root.js'
+export { type ImageRoot, resolveInRoot } from './images/image-root.js'
+export { userOf } from './one-user/image-user.js'
+export { systemPath } from './executables.js'
+export {
+  addIdsCommand,
+  currentUser,
+  enterUserNamespace,
+  findIdMaps,
+  type IdMap,
+  idMapLines,
+  idMax,
+  isSubordinateId,
+  missingPackages,
+  preparedNamespace,
+  type User
+} from './user-namespace.js'
 export { type Command, Launcher } from './launcher.js'
 export { limitsSchema, type ProgramLimits } from './limits.js'
 export type { Namespaces, RootLayers } from './namespaces.js'
@@ -9,4 +24,4 @@ export { descendantsOf, killHostAndHelpers, readProc, statFields } from './proce
 export { createRedaction, type Redact } from './redaction.js'
 export { RunningCommand } from './running-command.js'
 export { findSandbox, type FoundSandbox, type Reach, type Sandbox, sandboxSchema, startService } from './sandbox.js'
-export type { ServiceProcess } from './service-process.js'
+export { assertSpawned, type ServiceProcess } from './service-process.js'

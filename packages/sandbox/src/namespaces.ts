@@ -7,12 +7,15 @@
 //
 // A socket stays in the network in which it was made. So the holder only makes sockets and hands them to the peer, which carries the data.
 // Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
+//
+// Each container has a further holder for its own network. The first holder then has the bridge between those networks, and no way out.
 
-import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
+import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import type { Socket as UdpSocket } from 'node:dgram'
-import { chmodSync, closeSync, constants, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, closeSync, constants, mkdirSync, openSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { Socket, type Server } from 'node:net'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { removeDirectory } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable, systemPath } from './executables.js'
@@ -23,6 +26,8 @@ import { assertSpawned, type ServiceProcess } from './service-process.js'
 export interface RootLayers {
   /** The image's files, which stay unchanged. */
   readonly image: string
+  /** For a container: a layer over the image, with copies of the files that do not belong to root. */
+  readonly owned?: string | undefined
   /** A folder that no service can reach. The changes lie in its subfolder `data`. */
   readonly directory: string
 }
@@ -30,6 +35,8 @@ export interface RootLayers {
 export interface NamespacesInit {
   /** The words that start bubblewrap. */
   readonly bubblewrap: readonly string[]
+  /** For containers: the words that enter their user namespace. */
+  readonly users?: readonly string[] | undefined
   /** An existing folder without links, which no command needs. In the namespaces, a folder in memory covers it. */
   readonly folder: string
   /** The roots by their names. No other namespaces may have one of these directories. */
@@ -57,7 +64,8 @@ const net = require('node:net')
 const [folder, options, ...roots] = process.argv.slice(1)
 // A service manager may signal all processes, and the program still needs its network while it saves its data.
 process.on('SIGTERM', () => {}).on('SIGINT', () => {}).on('disconnect', () => process.exit())
-try { require('node:fs').writeFileSync('/proc/sys/net/ipv4/ip_unprivileged_port_start', '0') } catch {}
+for (const [name, value] of [['ip_unprivileged_port_start', '0'], ['ping_group_range', '0 65535']])
+  try { require('node:fs').writeFileSync('/proc/sys/net/ipv4/' + name, value) } catch {}
 for (const root of roots) {
   const words = ['-n', '-t', 'overlay', '-o', options, 'overlay', 'root']
   const { status, stderr, error } = require('node:child_process').spawnSync('mount', words, { cwd: folder + '/' + root })
@@ -81,6 +89,7 @@ export class Namespaces {
   readonly #exited: Promise<unknown>
   readonly #waiting = new Map<number, (answer: Answer, made?: unknown) => void>()
   readonly #commands = new Set<ServiceProcess>()
+  readonly #attached: Namespaces[] = []
   #lastId = 0
   #pid = 0
   #pasta: Pasta | undefined
@@ -104,7 +113,10 @@ export class Namespaces {
   static async open(init: NamespacesInit): Promise<Namespaces> {
     if (findExecutable('nsenter', systemPath()) === undefined)
       throw new Error('`nsenter` is not installed: install the package util-linux')
-    for (const { directory } of init.roots.values()) {
+    for (const { directory, owned } of init.roots.values()) {
+      // This folder gives its mode to the top of the root, which all users of a container must be able to enter.
+      if (owned !== undefined && statSync(join(directory, 'data')).mode % 8 === 0)
+        chmodSync(join(directory, 'data'), 0o755)
       // Linux refuses the work folder of an earlier volatile mount.
       if (init.isVolatile) await removeDirectory(join(directory, 'work'))
       mkdirSync(join(directory, 'work'), { recursive: true, mode: 0o700 })
@@ -120,11 +132,36 @@ export class Namespaces {
   }
 
   /** The words before a command that make it enter. For an ordinary user, the command then has the id and the capabilities of root. */
-  get prefix(): string[] {
+  prefix(network: Namespaces | 'machine' = this): string[] {
     if (this.#closing !== undefined) throw new Error('its network is closed')
-    const user = process.getuid?.() === 0 ? [] : ['--user', '--preserve-credentials']
+    const net = network === 'machine' ? [] : [`--net=/proc/${network.#pid}/ns/net`]
+    const user = process.getuid?.() === 0 && !this.#init.users ? [] : ['--user', '--preserve-credentials']
     const nsenter = findExecutable('nsenter', systemPath()) ?? 'nsenter'
-    return [nsenter, `--target=${this.#pid}`, ...user, '--net', '--mount', '--']
+    return [nsenter, `--target=${this.#pid}`, ...user, ...net, '--mount', '--']
+  }
+
+  /** Connects other networks by a bridge in this one. They all end together. @param others by their addresses in a block of 32 */
+  async bridge(address: string, others: ReadonlyMap<string, Namespaces>): Promise<void> {
+    const up = (own: string, name: string): string[] => [`address add ${own}/27 dev ${name}`, `link set ${name} up`]
+    const nameIn = (other: Namespaces): string => (other.#pasta === undefined ? 'eth0' : 'eth1')
+    this.#attached.push(...others.values())
+    for (const other of others.values()) void other.#exited.then(() => this.close())
+    const links = this.#attached.map(
+      (other, i) => `link add veth${i} up master bridge0 type veth peer ${nameIn(other)} netns ${other.#pid}`
+    )
+    await this.#configure([
+      'link add bridge0 address 02:00:00:00:00:02 type bridge',
+      ...up(address, 'bridge0'),
+      ...links
+    ])
+    await Promise.all([...others].map(([own, other]) => other.#configure(up(own, nameIn(other)))))
+  }
+
+  async #configure(lines: readonly string[]): Promise<void> {
+    const running = promisify(execFile)('env', [...this.prefix(), 'ip', '-batch', '-'], { env: { PATH: systemPath() } })
+    // The exit code reports a failure.
+    running.child.stdin?.on('error', () => undefined).end(`${lines.join('\n')}\n`)
+    await running
   }
 
   /** Returns the path of a network file for a command that has entered. */
@@ -147,12 +184,24 @@ export class Namespaces {
     if (this.#closing === undefined) writeFileSync(this.fromOutside(this.pathOfFile(name)), text, { mode: 0o644 })
   }
 
+  /** Opens a file in memory that has this text, and no name. The caller closes it. */
+  openText(text: string): number {
+    const path = this.fromOutside(join(this.#init.folder, 'text'))
+    try {
+      writeFileSync(path, text, { mode: 0o600 })
+      return openSync(path, 'r')
+    } finally {
+      rmSync(path, { force: true })
+    }
+  }
+
   /** Opens two real pipes, for which Node has no function. The caller closes the ends for writing. */
   openPipes(): { readonly writers: readonly number[]; readonly readers: readonly Socket[] } {
     const paths = ['stdout', 'stderr'].map(name => this.fromOutside(join(this.#init.folder, name)))
     const ends: number[] = []
     try {
-      execFileSync('mkfifo', paths, { env: { PATH: systemPath() }, stdio: 'ignore' })
+      // Each user of a container may open /dev/stdout.
+      execFileSync('mkfifo', ['-m', '666', ...paths], { env: { PATH: systemPath() }, stdio: 'ignore' })
       for (const flags of [constants.O_RDONLY | constants.O_NONBLOCK, constants.O_WRONLY])
         for (const path of paths) ends.push(openSync(path, flags))
     } catch (thrown) {
@@ -171,10 +220,10 @@ export class Namespaces {
   }
 
   /** Connects to a TCP port inside. Attach a listener for errors at once. */
-  connect(port: number): Promise<Socket> {
+  connect(host: string, port: number): Promise<Socket> {
     // Many images trust callers from 127.0.0.1. That of PostgreSQL asks them for no password.
     const localAddress = this.#pasta && ownAddress
-    return this.#ask({ kind: 'connect', host: '127.0.0.1', port, localAddress })
+    return this.#ask({ kind: 'connect', host, port, localAddress })
   }
 
   /** Listens on a TCP port inside. */
@@ -195,7 +244,7 @@ export class Namespaces {
   async #close(): Promise<void> {
     for (const [id, settle] of this.#waiting) settle({ id, error: closed })
     await Promise.all([...this.#commands].flatMap(each => [each.kill(), each.ended]))
-    await this.#pasta?.stop()
+    await Promise.all([this.#pasta?.stop(), ...this.#attached.map(each => each.close())])
     if (this.#holder.connected) this.#holder.disconnect()
     await this.#exited
   }
@@ -230,15 +279,16 @@ export class Namespaces {
   }
 }
 
-function startHolder({ bubblewrap, folder, roots, isVolatile }: NamespacesInit): ChildProcess {
-  const [file = '', ...words] = bubblewrap
+function startHolder({ bubblewrap, users, folder, roots, isVolatile }: NamespacesInit): ChildProcess {
+  const [file = '', ...words] = [...(users ?? []), ...bubblewrap]
   // Root needs no user namespace, and its programs may use the files of other users.
-  const user = process.getuid?.() === 0 ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
-  const mounts = [...roots].flatMap(([name, { image, directory }]) => [
+  const user = process.getuid?.() === 0 || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
+  const mounts = [...roots].flatMap(([name, { image, owned, directory }]) => [
+    ...(owned === undefined ? [] : ['--ro-bind', owned, join(folder, name, 'owned')]),
     ...['--ro-bind', image, join(folder, name, 'image'), '--bind', directory, join(folder, name, 'own')],
     ...['--dir', join(folder, name, 'root')]
   ])
-  const options = `userxattr,index=off,lowerdir=image,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
+  const options = `userxattr,index=off,lowerdir=${users ? 'owned:' : ''}image,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
   const args = [
     ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
     ...['--', process.execPath, '-e', holderScript, folder, options, ...roots.keys()]

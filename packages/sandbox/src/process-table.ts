@@ -1,6 +1,7 @@
 // Reads Linux's list of processes. On a system without /proc, the list is empty.
 
 import { readdirSync, readFileSync } from 'node:fs'
+import { constants } from 'node:os'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
 export interface ProcessEntry {
@@ -65,6 +66,23 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
     // A process belongs to another user, or too many files are open.
     return undefined
   }
+}
+
+/** Lists the TCP sockets that listen in the network of a process. */
+export function listenersOf(pid: number): Array<{ port: number; inode: number; isLoopback: boolean }> {
+  const table = readProc(`${pid}/net/tcp`) + readProc(`${pid}/net/tcp6`)
+  return Array.from(table.matchAll(/: (\w+):(\w+) \S+ 0A(?: +\S+){5} +(\d+)/g), ([, address = '', port, inode]) => ({
+    port: Number(`0x${port}`),
+    inode: Number(inode),
+    isLoopback: /^((0{16}FFFF0000)?\w{6}7F|0{25}10{6})$/.test(address)
+  }))
+}
+
+/** Whether a process handles a signal, or waits for it. Linux drops any other signal to process 1 of a container. */
+export function takesSignal(pid: number, signal: NodeJS.Signals): boolean {
+  const masks = readProc(`${pid}/status`).match(/(?<=^Sig(Cgt|Blk):\t)\w+/gm) ?? []
+  const bit = 1n << BigInt(constants.signals[signal] - 1)
+  return masks.some(mask => (BigInt(`0x${mask}`) & bit) !== 0n) || readProc(`${pid}/wchan`).includes('sigtimedwait')
 }
 
 function unlessEnded<T>(read: () => T): T | undefined {

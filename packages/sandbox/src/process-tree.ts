@@ -58,9 +58,9 @@ export class ProcessTree {
     return [...members]
   }
 
-  /** Sends signals to every process but `except`, and returns how many there were. */
-  signal(signals: ReadonlyArray<NodeJS.Signals | 0>, except?: number): number {
-    return this.members().filter(pid => pid !== except && signals.every(signal => send(pid, signal))).length
+  /** Sends signals to every process that `isMeant` selects, and returns how many there were. */
+  signal(signals: ReadonlyArray<NodeJS.Signals | 0>, isMeant = (_pid: number) => true): number {
+    return this.members().filter(pid => isMeant(pid) && signals.every(signal => send(pid, signal))).length
   }
 
   /** Waits until no process is left. Kills the processes as soon as `mustKill` returns true. */

@@ -4,6 +4,7 @@ import { defined, raiseWords } from '@instar/core'
 import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
+import { descendantsOf, findOpenInodes, findProcess, listenersOf, takesSignal } from './process-table.js'
 import type { ProcessTree } from './process-tree.js'
 import type { ServiceProcess } from './service-process.js'
 
@@ -93,22 +94,51 @@ export class RunningCommand {
     if (this.#phase !== 'gone') this.#signal('SIGCONT')
   }
 
+  /** See {@link ServiceProcess.runtimePid}. */
+  runtimePid(): number | undefined {
+    return this.#started.runtimePid?.()
+  }
+
+  /** Lists the TCP ports on which the processes listen. No neighbour reaches the loopback of a container, so that does not count. */
+  async ports(): Promise<number[]> {
+    const pid = this.#started.pid()
+    const listeners = listenersOf(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
+    // Until the command begins, its wrapper may still be in the machine's network.
+    if (listeners.length === 0 || pid === this.#started.wrapper) return []
+    const open = await findOpenInodes(this.#tree.members())
+    return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
+  }
+
   #askToEnd(): void {
     const { stopSignal } = this.#started
     // A stopped process handles SIGTERM only after it continues. It can then still save its data.
     if (stopSignal === undefined) return this.#signal('SIGTERM', 'SIGCONT')
     try {
-      process.kill(this.#started.pid(), stopSignal)
+      const pid = this.#started.pid()
+      const isDeaf = this.runtimePid() !== undefined && !takesSignal(pid, stopSignal)
+      process.kill(pid, stopSignal)
+      // After a failure, the time limit ends the container.
+      if (isDeaf) return void this.#endBelow(pid).catch(() => undefined)
     } catch {
       // The command has just ended.
     }
     this.#signal('SIGCONT')
   }
 
+  /** A shell as process 1 ignores the signal. Docker would let callers wait for the time limit, and then kill the server below that shell. */
+  async #endBelow(first: number): Promise<void> {
+    const others = descendantsOf(first)
+    // If the shell ended with its child, Linux would kill the other processes while they save their data.
+    process.kill(first, 'SIGSTOP')
+    this.#tree.signal(['SIGTERM', 'SIGCONT'], pid => others.includes(pid))
+    while (this.#phase === 'stopping' && others.some(findProcess)) await delay(5)
+    await this.kill()
+  }
+
   #signal(...signals: NodeJS.Signals[]): void {
     try {
       // Bubblewrap must stay, to report how the command has ended.
-      this.#tree.signal(signals, signals.includes('SIGKILL') ? undefined : this.#started.wrapper)
+      this.#tree.signal(signals, pid => signals.includes('SIGKILL') || pid !== this.#started.wrapper)
     } catch {
       // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
       for (const signal of signals) this.#started.child.kill(signal)

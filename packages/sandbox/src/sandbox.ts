@@ -8,13 +8,15 @@ import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
 import { isAbsolute, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, invariant, messageOf } from '@instar/core'
 import { isInside, onDisk, type DataPaths } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import * as z from 'zod'
-import { findExecutable } from './executables.js'
-import { hintForImage, oneUserFilter, rootPath, toImageOptions, type ImageRoot } from './image-root.js'
+import { findExecutable, systemPath } from './executables.js'
+import { runtimeFolder, toProcess, toRuntimeFiles, type ContainerSettings } from './images/container-spec.js'
+import { rootPath, type ImageRoot } from './images/image-root.js'
 import { networkFiles, type Namespaces } from './namespaces.js'
+import { hintForImage, oneUserFilter, toImageOptions } from './one-user/faked-root.js'
 import { readProc } from './process-table.js'
 import { idVariable } from './process-tree.js'
 import { hintFor } from './sandbox-hint.js'
@@ -56,6 +58,8 @@ export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary'
   readonly namespaces?: Namespaces | undefined
   /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
   readonly image?: ImageRoot | undefined
+  /** Makes a container of the image, in this network. */
+  readonly container?: (ContainerSettings & { readonly network: Namespaces | 'machine' }) | undefined
 }
 
 /** A command that runs code of the authors. */
@@ -68,6 +72,8 @@ export interface ServiceCommand {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly stdio: ReadonlyArray<'ignore' | 'pipe' | 'ipc'>
   readonly reach?: Reach
+  /** The running container in which the command starts, as with `docker exec`. */
+  readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
   /** How long the command may take to save its data after a crash of the peer. */
   readonly stopMs?: number | undefined
 }
@@ -133,6 +139,7 @@ export async function findSandbox(
 /** Starts code of the authors in a session of its own, and in the sandbox if there is one. Throws if no process can be created. */
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
   if (sandbox === undefined) return followPlain(spawnDetached(command, command.stdio))
+  if (command.inside !== undefined) return followPlain(spawnInside(command))
   return startSandbox(command, sandbox, startKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
 }
 
@@ -171,8 +178,8 @@ export function describeSandbox(
 }
 
 function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildProcess, pipe?: number): ServiceProcess {
-  const { argv, env, reach = {} } = command
-  const { namespaces, image } = reach
+  const { env, reach = {} } = command
+  const { namespaces, image, container } = reach
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
   const opened: number[] = []
   let output: ReturnType<Namespaces['openPipes']> | undefined
@@ -183,12 +190,13 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
     const options = toArgs([
       ...toMountOptions(view, descriptor => statusAt + inner.inputs.length + opened.push(descriptor)),
       ...processOptions(command, sandbox),
+      ...inner.options,
       ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`],
       ...(pipe === undefined ? [] : ['--block-fd', `${statusAt + inner.inputs.length + opened.length + 1}`])
     ])
     // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
-    const bubblewrap = [...(namespaces?.prefix ?? []), ...sandbox.bubblewrap]
-    const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inner.words, ...argv]
+    const bubblewrap = [...(namespaces?.prefix(container?.network) ?? []), ...sandbox.bubblewrap]
+    const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inner.words]
     const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
     const pipes = inner.inputs.map(() => 'pipe' as const)
     // Images often write their logs to /dev/stdout. That path cannot be opened if it leads to a socket, which Node would use.
@@ -207,8 +215,8 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
     fill(child.stdio[argsAt] as Socket, options)
     for (const [i, bytes] of inner.inputs.entries()) fill(child.stdio[statusAt + 1 + i] as Socket, bytes)
     const started: ServiceProcess = {
-      ...followSandbox(child, keeper, child.stdio[statusAt] as Socket, image?.stopSignal),
-      hintFor: each => (image === undefined ? hintFor(each, view) : hintForImage(each, image))
+      ...followSandbox(child, keeper, child.stdio[statusAt] as Socket, image?.stopSignal, container !== undefined),
+      hintFor: each => (image === undefined ? hintFor(each, view) : container ? undefined : hintForImage(each, image))
     }
     namespaces?.add(started)
     return started
@@ -219,19 +227,71 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
   }
 }
 
-/** Returns the words that start the second bubblewrap of an image, and what it reads from the pipes with the numbers from `at` on. */
-function enterImage({ cwd = '/', env, reach = {} }: ServiceCommand, sandbox: Sandbox, view: View, at: number) {
-  const { namespaces, image } = reach
-  if (namespaces === undefined || image === undefined) return { words: [], inputs: [] }
+/** Returns the words that run in the sandbox, its further options, and the contents of the pipes with the numbers from `at` on. */
+function enterImage(command: ServiceCommand, sandbox: Sandbox, view: View, at: number) {
+  const { argv, cwd = '/', env, reach: { namespaces, image, container } = {} } = command
+  if (namespaces === undefined || image === undefined) return { words: argv, options: [], inputs: [] }
   const shown = [...view.read, ...view.write].map(placeOf)
   const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
+  if (container !== undefined) {
+    // Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
+    const writable = view.write.map(placeOf)
+    const limit = (each: ImageRoot['mounts'][number]) =>
+      writable.includes(each.from) ? each : { ...each, isReadOnly: true }
+    const root = { ...image, mounts: [...paths, ...image.mounts].map(limit) }
+    const texts = toRuntimeFiles(command, root, container, container.network !== 'machine')
+    return {
+      words: [...crun(), 'run', '--bundle', runtimeFolder, containerName],
+      options: [
+        ...texts.flatMap(([name], i) => ['--perms', '644', '--file', `${at + i}`, `${runtimeFolder}/${name}`]),
+        ...Object.values(container.devices ?? {}).flatMap(path => ['--dev-bind', path, path])
+      ],
+      inputs: texts.map(([, content]) => Buffer.from(content))
+    }
+  }
   const files = networkFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
   // A file that the authors have mounted replaces the peer's file.
   const mounts = [...files, ...paths, ...image.mounts]
   const options = toImageOptions({ ...image, mounts }, namespaces.fromOutside(namespaces.pathOfRoot(image.name)), cwd)
   return {
-    words: [bubblewrapOf(sandbox), '--args', `${at}`, '--seccomp', `${at + 1}`, '--'],
+    words: [bubblewrapOf(sandbox), '--args', `${at}`, '--seccomp', `${at + 1}`, '--', ...argv],
+    options: [],
     inputs: [toArgs([...options, ...toEnvironmentOptions(env)]), oneUserFilter()]
+  }
+}
+
+/** Each container has a sandbox of its own, so all can have the same name. */
+const containerName = 'service'
+
+/** The launcher limits the whole sandbox, so crun needs no cgroup. */
+function crun(): [string, ...string[]] {
+  const file = realpathSync(findExecutable('crun', systemPath()) ?? '/usr/bin/crun')
+  return [file, '--root', `${runtimeFolder}/state`, '--cgroup-manager=disabled']
+}
+
+function spawnInside(command: ServiceCommand): ChildProcess {
+  const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
+  invariant(
+    namespaces !== undefined && image !== undefined && container !== undefined,
+    'only a container takes further commands'
+  )
+  // If the container does not run, `nsenter` fails.
+  const enter = [
+    ...namespaces.prefix(container.network),
+    'nsenter',
+    `--target=${inside?.runtimePid?.() ?? 0}`,
+    '--mount',
+    '--pid'
+  ]
+  const argv = [...enter, '--', ...crun(), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
+  const file = namespaces.openText(JSON.stringify(toProcess(command, image, container)))
+  try {
+    return spawnDetached({ argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }, [
+      ...stdio,
+      file
+    ])
+  } finally {
+    closeSync(file)
   }
 }
 
@@ -259,14 +319,18 @@ function spawnDetached(
 
 function viewOf(sandbox: Sandbox, reach: Reach): View {
   const { write = [], temporary = [], hide = [], isRehearsal } = reach
-  const read = [...(reach.read ?? []), ...(reach.image === undefined ? [] : [bubblewrapOf(sandbox)])]
+  const read = [
+    ...(reach.read ?? []),
+    ...(reach.image === undefined ? [] : [reach.container ? crun()[0] : bubblewrapOf(sandbox)])
+  ]
   const { home, hostile } = sandbox
   const present = (list: readonly string[]): string[] => list.filter(path => existsSync(path))
   const view = {
     read: [...present(sandbox.read), ...read],
     // An earlier process of the service could have made any of these paths a link.
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
-    temporary: ['/tmp', '/var/tmp', ...temporary],
+    // Crun refuses a machine that has cgroups of both versions, even if it uses none.
+    temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [runtimeFolder, '/sys/fs/cgroup'] : [])],
     hide: [...sandbox.hide, ...hide],
     shared: sharedOf(reach),
     hostile
@@ -295,6 +359,8 @@ function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }
   const { namespaces, image, hasNetwork = reach.isRehearsal !== true || namespaces !== undefined } = reach
   const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
   const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
+  // These capabilities count only in the user namespace of the containers. Crun drops most of them before it starts the command.
+  if (reach.container !== undefined) return ['--unshare-pid', '--cap-add', 'ALL', '--chdir', '/']
   // With the id 0, the second bubblewrap would need a capability.
   if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
   const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]

@@ -3,7 +3,7 @@
 //   peer ─┬─ bubblewrap ── process 1 of the sandbox ── the command ── …
 //         └─ keeper
 //
-// With an image, a second bubblewrap stands before the command (image-root.ts).
+// With an image, crun or a second bubblewrap stands before the command. In a container, the command is process 1 again.
 //
 // The kernel ends all processes of a sandbox together with its process 1. The peer kills that process when the command is over. If the peer
 // dies first, the keeper does it. Both are outside the sandbox, so the service cannot prevent this.
@@ -35,6 +35,8 @@ export interface ServiceProcess {
   isEnding?(): boolean
   /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
   pid(): number
+  /** Returns the process id of crun, while the command runs as a container. */
+  runtimePid?(): number | undefined
   /** Kills the command and the rest of its sandbox, and waits until the sandbox is empty. Never rejects. */
   kill(): Promise<void>
   /** Returns advice for the operator if this output shows a failure on a path outside the sandbox. */
@@ -62,7 +64,8 @@ export function followSandbox(
   child: ChildProcess,
   keeper: ChildProcess,
   status: Readable,
-  stopSignal?: NodeJS.Signals
+  stopSignal?: NodeJS.Signals,
+  isContainer = false
 ): Omit<ServiceProcess, 'hintFor'> {
   let first: Pick<ProcessEntry, 'pid'> & Partial<ProcessEntry> = { pid: 0 }
   const reported = new Promise(resolve => {
@@ -82,7 +85,8 @@ export function followSandbox(
     }) ?? true
   // The sandbox numbers its processes from 1 on.
   const isCommand = (pid: number): boolean =>
-    Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) === (stopSignal === undefined ? 2 : 3)
+    Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) ===
+    (isContainer ? 1 : stopSignal === undefined ? 2 : 3)
   const command = (): number | undefined =>
     tolerate(() =>
       childrenOf(first.pid)
@@ -98,6 +102,7 @@ export function followSandbox(
     // Process 1 ends after all others. A process that ends has no command line.
     isEnding: () => first.pid > 0 && tolerate(() => readProc(`${first.pid}/cmdline`)) === '',
     pid: () => command() ?? child.pid ?? 0,
+    runtimePid: () => (isContainer && isAlive() && command() ? tolerate(() => childrenOf(first.pid)[0]) : undefined),
     ended: endingOf(child)
       .then(withSignal)
       .then(async ending => {
@@ -122,7 +127,8 @@ export function followSandbox(
 }
 
 // The open namespace identifies the sandbox's processes, even if their ids are used again. A process can hide its namespace, so the
-// final kill relies on the open folder of process 1 instead.
+// final kill relies on the open folder of process 1 instead. Crun passes the signal only to process 1 of a container. That process may
+// ignore it, so its children get SIGTERM after half of the time.
 const keeperScript = `
 trap '' HUP INT TERM
 while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
@@ -134,7 +140,12 @@ while read -r line; do tenths=$line; done
 inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
 inside "$first" && [ "$tenths" -gt 0 ] && cd /proc &&
   for pid in [0-9]*; do inside "$pid" && kill -s "$2" "$pid" && kill -CONT "$pid"; done
-while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do sleep 0.1; tenths=$((tenths - 1)); done
+below() { for pid in $(cat "/proc/$1/task/$1/children"); do inside "$1" || kill "$pid"; below "$pid"; done; }
+half=$((tenths / 2))
+while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do
+  sleep 0.1; tenths=$((tenths - 1))
+  [ "$tenths" != "$half" ] || below "$first"
+done
 [ -e /proc/self/fd/5/stat ] && kill -KILL "$first"`
 
 /**

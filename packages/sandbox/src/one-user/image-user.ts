@@ -1,11 +1,11 @@
-// An image runs as one user. Many start scripts begin as root, and then start themselves again as the user of their server, for example with
+// An image of 0.3.0 runs as one user. Many start scripts begin as root, and then start themselves again as the user of their server, for example with
 // `gosu postgres "$0"`. Here they would stay root, and repeat that for ever. So such a script starts as that user.
 
 import { readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { ProcessPlan } from '@instar/core'
 import { noLinks } from '@instar/disk'
-import { resolveInRoot } from '@instar/sandbox'
+import { resolveInRoot } from '../images/image-root.js'
 
 const userSwitch = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
 /** The id for a script that takes its user from a variable. */

@@ -1,29 +1,9 @@
-// Makes an image the root of a command. Bubblewrap creates the mount points in that root, and follows links while it does so. The image or
-// a running process could lead it anywhere. So a second bubblewrap does this work from inside the ordinary sandbox, where it has no more
-// rights than any program.
+// An image of a release that Instar 0.3.0 has built runs as one user, under a second bubblewrap. Instar 0.5.0 can delete this folder.
 
-import { readlinkSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-
-/** The image in which a command runs. */
-export interface ImageRoot {
-  /** The name of the root in the command's namespaces. */
-  readonly name: string
-  /** The ids that the command sees as its own, and as the owner of all files. */
-  readonly uid: number
-  readonly gid: number
-  /** Paths of the ordinary sandbox that appear in the image. Without `from`, the image's own path becomes read-only. */
-  readonly mounts: ReadonlyArray<{ readonly from?: string; readonly to: string; readonly isReadOnly?: boolean }>
-  /** The signal that asks the command to end. Its children do not get it. */
-  readonly stopSignal: NodeJS.Signals
-}
-
-/** Where the ordinary sandbox has the root. */
-export const rootPath = '/instar/root'
+import { resolveInRoot, rootPath, type ImageRoot } from '../images/image-root.js'
 
 /** These capabilities count only for the files and processes of the image. */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'SETPCAP']
-const linksMax = 40
 
 /** Returns the options of the second bubblewrap. @param seen the peer's way to the root */
 export function toImageOptions({ uid, gid, mounts }: ImageRoot, seen: string, cwd: string): string[] {
@@ -35,37 +15,9 @@ export function toImageOptions({ uid, gid, mounts }: ImageRoot, seen: string, cw
     // Outer folders come first.
     ...binds
       .sort((a, b) => a.to.length - b.to.length)
-      .flatMap(({ from, to, isReadOnly = from === undefined }) => {
-        return [isReadOnly ? '--ro-bind' : '--bind', from ?? rootPath + to, to]
-      }),
+      .flatMap(({ from, to, isReadOnly }) => [isReadOnly ? '--ro-bind' : '--bind', from, to]),
     ...['--dir', resolveInRoot(seen, cwd), '--chdir', cwd]
   ]
-}
-
-/** Follows the links in a path as a process in the root would. The result may not exist, and a running process can outdate it. */
-export function resolveInRoot(root: string, path: string): string {
-  const rest = path.split('/')
-  let done = '/'
-  for (let links = 0, name = rest.shift(); name !== undefined; name = rest.shift()) {
-    const next = name === '..' ? dirname(done) : join(done, name)
-    const target = next === '/' || links === linksMax ? undefined : maybeReadLink(root + next)
-    if (target === undefined) done = next
-    else {
-      links++
-      if (target.startsWith('/')) done = '/'
-      rest.unshift(...target.split('/'))
-    }
-  }
-  return done
-}
-
-function maybeReadLink(path: string): string | undefined {
-  try {
-    return readlinkSync(path)
-  } catch {
-    // The path is no link, or does not exist yet.
-    return undefined
-  }
 }
 
 /** For each processor: its number in seccomp, and the system calls that change the owner of a file or the ids of a process. */
@@ -105,5 +57,5 @@ const aboutUsers =
 /** Returns advice if the output of an image shows that it needs another user. */
 export function hintForImage(output: string, { uid }: ImageRoot): string | undefined {
   if (!aboutUsers.test(output)) return undefined
-  return `an image runs as one user, here ${uid === 0 ? 'root' : uid}, and this one may need several: start its server directly, set \`user\` in a compose file, or try the image's rootless variant`
+  return `this image runs as one user, here ${uid === 0 ? 'root' : uid}, and may need several: ask the authors to release it again with Instar 0.4.0 or newer`
 }

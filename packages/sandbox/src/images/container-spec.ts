@@ -1,0 +1,100 @@
+// Describes a container to crun, in the format of the OCI runtime specification. Crun runs inside the ordinary sandbox, which is already
+// in the right namespaces for users and the network.
+
+import { hostname as machineName } from 'node:os'
+import { defaultCapabilities, type Container } from '@instar/core'
+import { rootPath, type ImageRoot } from './image-root.js'
+
+/** A container as this peer runs it. Its operator has granted the capabilities and the devices. */
+export interface ContainerSettings extends Pick<
+  Container,
+  'hostname' | 'groups' | 'tmpfs' | 'capabilities' | 'devices'
+> {
+  /** The text of further files, by their paths. They stay in memory. */
+  readonly files: Readonly<Record<string, string>>
+}
+
+interface ContainerCommand {
+  readonly argv: readonly string[]
+  readonly cwd?: string
+  readonly env: Readonly<Record<string, string | undefined>>
+}
+
+/** The folder in the ordinary sandbox for the description, the files and the state of crun. */
+export const runtimeFolder = '/instar/runtime'
+
+const closed = ['nosuid', 'noexec', 'nodev']
+const systemMounts = [
+  mount('proc', '/proc', closed),
+  mount('tmpfs', '/dev', ['nosuid', 'mode=755', 'size=64m']),
+  mount('devpts', '/dev/pts', ['nosuid', 'noexec', 'newinstance', 'ptmxmode=0666', 'mode=0620', 'gid=5']),
+  mount('mqueue', '/dev/mqueue', closed),
+  mount('sysfs', '/sys', [...closed, 'ro'])
+]
+
+/**
+ * Debian 12's pasta answers no keep-alive probe, so Linux would end a quiet connection. This rule makes `setsockopt` with TCP_KEEPIDLE
+ * succeed and do nothing. The first probe then comes after two hours.
+ */
+const lateKeepAlive = {
+  ...{ names: ['setsockopt'], action: 'SCMP_ACT_ERRNO', errnoRet: 0 },
+  args: [6, 4].map((value, i) => ({ index: i + 1, value, op: 'SCMP_CMP_EQ' }))
+}
+
+/** Returns the files for {@link runtimeFolder}, each with its name. @param hasPasta whether the way out leads through pasta */
+export function toRuntimeFiles(
+  command: ContainerCommand,
+  image: ImageRoot,
+  container: ContainerSettings,
+  hasPasta: boolean
+): Array<readonly [name: string, text: string]> {
+  const { hostname, tmpfs, devices, files } = container
+  const bind = (source: string, to: string, isReadOnly = false) => ({
+    ...mount('bind', to, ['rbind', isReadOnly ? 'ro' : 'rw']),
+    source
+  })
+  const own = [
+    ...Object.entries({ '/dev/shm': ['size=64m'], ...tmpfs }).map(([to, more]) =>
+      mount('tmpfs', to, [...closed, 'mode=1777', ...more])
+    ),
+    ...Object.keys(files).map((to, i) => bind(`${runtimeFolder}/${i}`, to)),
+    ...Object.entries(devices ?? {}).map(([to, from]) => bind(from, to)),
+    ...image.mounts.map(({ from, to, isReadOnly }) => bind(from, to, isReadOnly))
+  ]
+  const spec = {
+    ...{ ociVersion: '1.0.2', root: { path: rootPath }, hostname },
+    process: toProcess(command, image, container),
+    // Outer folders come first.
+    mounts: [...systemMounts, ...own.sort((a, b) => a.destination.length - b.destination.length)],
+    // The peer's user opens a device as a member of a group such as `render`.
+    annotations: devices && { 'run.oci.keep_original_groups': '1' },
+    linux: {
+      namespaces: ['pid', 'mount', 'ipc', 'uts'].map(type => ({ type })),
+      maskedPaths: ['acpi', 'kcore', 'keys', 'scsi', 'timer_list'].map(name => `/proc/${name}`).concat('/sys/firmware'),
+      readonlyPaths: ['asound', 'bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(name => `/proc/${name}`),
+      ...(hasPasta && { seccomp: { defaultAction: 'SCMP_ACT_ALLOW', syscalls: [lateKeepAlive] } })
+    }
+  }
+  return [['config.json', JSON.stringify(spec)], ...Object.values(files).map((text, i) => [`${i}`, text] as const)]
+}
+
+/** Describes the first process of a container, or a further one. */
+export function toProcess(
+  { argv, cwd = '/', env }: ContainerCommand,
+  { uid, gid }: ImageRoot,
+  { hostname, groups, capabilities = [], devices }: ContainerSettings
+): object {
+  const bounding = [...defaultCapabilities, ...capabilities].map(name => `CAP_${name}`)
+  return {
+    ...{ args: argv, cwd, noNewPrivileges: true },
+    env: Object.entries({ HOSTNAME: hostname ?? machineName(), ...env } as typeof env).flatMap(([name, value]) =>
+      value === undefined ? [] : `${name}=${value}`
+    ),
+    user: { uid, gid, umask: 0o022, ...(devices === undefined && { additionalGids: groups }) },
+    capabilities: uid === 0 ? { bounding, permitted: bounding, effective: bounding } : { bounding }
+  }
+}
+
+function mount(type: string, destination: string, options: readonly string[]) {
+  return { type, source: type, destination, options }
+}

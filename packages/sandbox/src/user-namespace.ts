@@ -1,0 +1,143 @@
+// All containers of a peer share one user namespace. Their root is the peer's user, and their other ids are that user's subordinate ids, as
+// under rootless Docker and Podman. For a peer that runs as root, each id is that of the machine.
+
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import type { Socket } from 'node:net'
+import { userInfo } from 'node:os'
+import { promisify } from 'node:util'
+import { messageOf } from '@instar/core'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { findExecutable, systemPath } from './executables.js'
+import { readProc } from './process-table.js'
+import { assertSpawned } from './service-process.js'
+
+/** A user of the machine. */
+export interface User {
+  readonly username: string
+  readonly uid: number
+  readonly gid: number
+}
+
+/** The machine's ids for one kind of id in a container: `own` stands for 0, and `first` for 1. */
+export interface IdMap {
+  readonly own: number
+  readonly first: number
+}
+
+/** A step of the systemd unit leaves the namespace here, because the unit's `NoNewPrivileges` stops `newuidmap`. */
+export const preparedNamespace = '/run/instar-users'
+/** The highest id in a container. */
+export const idMax = 65_535
+
+const packages = { bwrap: 'bubblewrap', crun: 'crun', ip: 'iproute2', pasta: 'passt', newuidmap: 'uidmap' }
+const env = { PATH: systemPath() }
+let entering: Promise<string[]> | undefined
+
+/** Lists the Debian packages that containers need and this machine lacks. */
+export function missingPackages(): string[] {
+  const missing = Object.entries(packages).filter(([tool]) => findExecutable(tool, env.PATH) === undefined)
+  return missing.map(([, name]) => name)
+}
+
+/** Returns the maps for users and groups. Undefined if the user has too few subordinate ids. */
+export function findIdMaps({ username, uid, gid }: User): readonly [IdMap, IdMap] | undefined {
+  const [users, groups] = ['/etc/subuid', '/etc/subgid'].map(file =>
+    rangesIn(file).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= idMax)
+  )
+  return (
+    users &&
+    groups && [
+      { ...users, own: uid },
+      { ...groups, own: gid }
+    ]
+  )
+}
+
+/** Whether an owner of files is a user of this process's containers, other than their root. */
+export function isSubordinateId(uid: number): boolean {
+  const first = findIdMaps(currentUser())?.[0].first ?? Infinity
+  return uid >= first && uid < first + idMax
+}
+
+/** Returns the lines of a map, in the form of `/proc/<pid>/uid_map`. */
+export function idMapLines({ own, first }: IdMap): string[] {
+  return [`0 ${own} 1`, `1 ${first} ${idMax}`]
+}
+
+/** Returns the command with which root gives unused subordinate ids to a user. */
+export function addIdsCommand(username: string): string[] {
+  const first = Math.max(
+    100_000,
+    ...['/etc/subuid', '/etc/subgid'].flatMap(rangesIn).map(each => each.first + each.count)
+  )
+  return ['usermod', ...['uids', 'gids'].flatMap(kind => [`--add-sub${kind}`, `${first}-${first + idMax}`]), username]
+}
+
+/** Returns the words that run a command as the root of the containers. The namespace lasts as long as this process. @throws with advice */
+export function enterUserNamespace(): Promise<string[]> {
+  return (entering ??= openNamespace().catch((thrown: unknown) => {
+    entering = undefined
+    throw thrown
+  }))
+}
+
+async function openNamespace(): Promise<string[]> {
+  const user = currentUser()
+  const maps = findIdMaps(user)
+  // A command of root has only its effective ids changed while it works for the peer's user.
+  const asUser =
+    process.getuid?.() === user.uid ? [] : ['setpriv', `--reuid=${user.uid}`, `--regid=${user.gid}`, '--keep-groups']
+  const entry = (path: string): string[] => [...asUser, 'nsenter', `--user=${path}`, '--preserve-credentials', '--']
+  const run = (words: readonly string[]) => promisify(execFile)('env', words, { env, cwd: '/' })
+  const missing = missingPackages()
+  const remedies = [
+    ...(missing.length > 0 ? [`sudo apt install ${missing.join(' ')}`] : []),
+    ...(user.uid === 0 || maps ? [] : [`sudo ${addIdsCommand(user.username).join(' ')}`])
+  ]
+  // Only its owner can enter the prepared namespace.
+  const isPrepared = user.uid !== 0 && (await run([...entry(preparedNamespace), 'true']).then(Boolean, () => false))
+  if (user.uid !== 0 && !isPrepared && /^NoNewPrivs:\s+1$/m.test(readProc('self/status')))
+    throw new Error(
+      'its unit prepares no subordinate ids: run `sudo instar peer start --install` with Instar 0.4.0 or newer'
+    )
+  if (remedies.length > 0)
+    throw new Error(`this machine is not set up for containers: run \`${remedies.join(' && ')}\``)
+  if (isPrepared) return entry(preparedNamespace)
+  const words = [...asUser, 'unshare', '--user', 'sh', '-c', 'trap "" INT TERM; echo; read -r _']
+  const holder = assertSpawned(
+    spawn('env', words, { env, cwd: '/', detached: true, stdio: ['pipe', 'pipe', 'ignore', ...hideDescriptors(3)] })
+  )
+  try {
+    await once(holder.stdout as Socket, 'readable')
+    for (const [i, kind] of ['uid', 'gid'].entries()) {
+      const map = user.uid === 0 ? undefined : maps?.[i]
+      // With all 2³² − 1 ids, crun would not notice that it runs in a user namespace.
+      if (map === undefined) writeFileSync(`/proc/${holder.pid}/${kind}_map`, `0 0 ${2 ** 32 - 2}`)
+      else await run([...asUser, `new${kind}map`, `${holder.pid}`, ...idMapLines(map).join(' ').split(' ')])
+    }
+  } catch (cause) {
+    holder.kill('SIGKILL')
+    throw new Error(`the peer's user gets no user namespace (${messageOf(cause)}): allow such namespaces`, { cause })
+  }
+  holder.once('exit', () => (entering = undefined))
+  for (const each of [holder, holder.stdin as Socket, holder.stdout as Socket]) each.unref()
+  return entry(`/proc/${holder.pid}/ns/user`)
+}
+
+/** Returns the user whose rights this process has. */
+export function currentUser(): User {
+  const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()]
+  try {
+    return { username: userInfo().username, uid, gid }
+  } catch {
+    // The user has no entry in /etc/passwd.
+    return { username: `${uid}`, uid, gid }
+  }
+}
+
+function rangesIn(file: string): Array<{ owner: string; first: number; count: number }> {
+  const lines = (existsSync(file) ? readFileSync(file, 'utf8') : '').matchAll(/^([^:\n]+):(\d+):(\d+)$/gm)
+  return Array.from(lines, ([, owner = '', first, count]) => ({ owner, first: Number(first), count: Number(count) }))
+}
