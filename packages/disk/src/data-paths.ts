@@ -35,6 +35,12 @@ export function dataPaths(directory: string) {
     stateBinding: join(root, 'state.binding'),
     /** The folder volumes of a program. */
     volumes: join(root, 'volumes'),
+    /** The files of images that do not belong to root. The folder exists once the peer has met a container. */
+    images: join(root, 'images'),
+    /** The owners of the files in a backup. After a restore, the peer sets them, and deletes this file. */
+    owners: join(root, 'owners.jsonl'),
+    /** Says which processes of the last versions have listened on a port. */
+    processes: join(root, 'processes.json'),
     /** The service's home folder in the sandbox. */
     home: join(root, 'home'),
     /** Exists once the peer has had a sandbox. */

@@ -2,6 +2,7 @@ import { lstatSync } from 'node:fs'
 import { opendir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCodeOf } from '@instar/core'
+import { helperFor } from './file-helper.js'
 
 /**
  * Returns the total size of all files in a folder and its subfolders. If files appear or disappear in the meantime, they may or may not be
@@ -30,7 +31,7 @@ export async function sizeWithin(path: string, budget: { left: number }): Promis
     }
   } catch (error) {
     // The folder does not exist, or was deleted in the meantime.
-    if (errorCodeOf(error) !== 'ENOENT') throw error
+    if (errorCodeOf(error) !== 'ENOENT') return helperFor(error).call('sizeWithin', path, budget)
   }
   return bytes
 }

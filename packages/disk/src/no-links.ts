@@ -19,9 +19,10 @@ import {
   statSync
 } from 'node:fs'
 import { chmod, mkdir, readdir, rename, rmdir, unlink, writeFile } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { basename, dirname, resolve } from 'node:path'
 import { errorCodeOf, unlessMissing } from '@instar/core'
 import { syncPath } from './durable-file.js'
+import { helperFor } from './file-helper.js'
 
 type Path = string | Buffer
 
@@ -39,19 +40,36 @@ export const noLinks = {
   makeFolder,
   list,
   text,
-  sync: async (path: Path): Promise<void> => on(path, syncPath),
-  rename: async (from: Path, to: Path): Promise<void> => at(from, source => at(to, target => rename(source, target))),
+  sync: orInHelper('sync', (path: Path) => on(path, syncPath)),
+  rename: orInHelper('rename', (from: Path, to: Path) => at(from, source => at(to, target => rename(source, target)))),
   /** Creates a private file. Fails if the name exists. */
   create: async (path: Path, content = ''): Promise<void> =>
     at(path, file => writeFile(file, content, { flag: 'wx', mode: 0o600 })),
   /** Deletes an entry with all its contents, if it exists. */
-  async remove(path: Path): Promise<void> {
+  remove: orInHelper('remove', async (path: Path) => {
     try {
-      await at(path, removeDirectory)
+      await at(path, removeEntry)
     } catch (error) {
       unlessMissing(error)
     }
+  })
+}
+
+/** Lets the helper repeat an operation for which this process lacks the rights. */
+function orInHelper<A extends Path[]>(name: string, work: (...paths: A) => Promise<void>): typeof work {
+  return async (...paths) => {
+    try {
+      await work(...paths)
+    } catch (error) {
+      await helperFor(error).call(name, ...paths)
+    }
   }
+}
+
+/** Reads in a folder that a container has closed to the peer's user. */
+function outputOfHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
+  const helper = helperFor(error)
+  return on(folder, pinned => helper.runSync(Number(basename(pinned.toString())), words))
 }
 
 /** Runs `work` on an ordinary file or folder. The path that `work` gets is valid until it returns, or until its promise settles. */
@@ -89,8 +107,10 @@ function list(path: Path): string[] {
   try {
     return on(path, folder => readdirSync(folder))
   } catch (error) {
-    unlessMissing(error)
-    return []
+    if (errorCodeOf(error) === 'ENOENT') return []
+    const names = outputOfHelper(error, path, ['find', '/dev/fd/3/', '-maxdepth', '1', '-printf', '%P/'])
+    if (names === undefined) throw error
+    return names.split('/').filter(Boolean)
   }
 }
 
@@ -100,12 +120,15 @@ function text(path: Path): string | undefined {
     return on(path, file => (statSync(file).size > textBytesMax ? undefined : readFileSync(file, 'utf8')))
   } catch (error) {
     if (['ENOENT', 'ENOTDIR', 'EISDIR', 'ELOOP'].includes(errorCodeOf(error))) return undefined
-    throw error
+    const options = [`if=/dev/fd/3/${basename(String(path))}`, 'iflag=nofollow,nonblock', `bs=${textBytesMax}`]
+    return outputOfHelper(error, dirname(String(path)), ['dd', ...options, 'count=1'])
   }
 }
 
 /** Deletes an entry, even if a service has write-protected its folders, or replaces them by links meanwhile. Trusts the entry's parents. */
-export async function removeDirectory(path: Path): Promise<void> {
+export const removeDirectory = orInHelper('removeDirectory', removeEntry)
+
+async function removeEntry(path: Path): Promise<void> {
   try {
     await unlink(path).catch(async (error: unknown) => {
       if (errorCodeOf(error) !== (process.platform === 'linux' ? 'EISDIR' : 'EPERM')) throw error
@@ -120,7 +143,7 @@ export async function removeDirectory(path: Path): Promise<void> {
 async function removeEntries(folder: Buffer): Promise<void> {
   if ((statSync(folder).mode & 0o700) !== 0o700) await chmod(folder, 0o700)
   const entries = await readdir(folder, { encoding: 'buffer', withFileTypes: true })
-  const remove = ({ name }: { name: Buffer }) => removeDirectory(Buffer.concat([folder, Buffer.from('/'), name]))
+  const remove = ({ name }: { name: Buffer }) => removeEntry(Buffer.concat([folder, Buffer.from('/'), name]))
   const files = entries.filter(each => !each.isDirectory())
   for (let start = 0; start < files.length; start += unlinksAtOnce) {
     const running = files.slice(start, start + unlinksAtOnce).map(remove)

@@ -5,7 +5,7 @@ import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
-import { isInside, removeDirectory, syncPath } from '@instar/disk'
+import { fileHelper, isInside, removeDirectory, syncPath } from '@instar/disk'
 import { readStateMeta } from '@instar/simulator-runtime/host'
 import { whyNotRestorable } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
@@ -29,6 +29,7 @@ export async function adoptDirectory(
   stateDirectory: string,
   how: { readonly version: number; readonly copies: boolean; readonly volumes?: readonly string[] }
 ): Promise<void> {
+  if (fileHelper) return fileHelper.call('adoptDirectory', source, stateDirectory, how)
   try {
     if ((await readStateMeta(stateDirectory)) !== undefined)
       throw new Error('this peer has a state already, so leave out --adopt or name a new folder with --data')

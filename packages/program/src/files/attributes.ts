@@ -3,11 +3,12 @@
 
 import { isUtf8 } from 'node:buffer'
 import { accessSync, constants, lstatSync, type Stats } from 'node:fs'
-import { chmod, lchown, utimes } from 'node:fs/promises'
+import { chmod, chown, lchown, utimes } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type * as Xattr from '@napi-rs/xattr'
 import { noLinks } from '@instar/disk'
+import { readProc } from '@instar/sandbox'
 
 /** Other attributes belong to the machine's security policy or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
@@ -20,19 +21,32 @@ if (process.platform === 'linux' && process.execArgv.includes('--allow-addons'))
 export async function copyAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
   const { uid, gid, mode, mtimeMs } = noLinks.at(target, entry => lstatSync(entry))
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
-  if (hasOtherOwner)
-    await noLinks
-      .at(target, entry => lchown(entry, wanted.uid, wanted.gid))
-      .catch((error: unknown) => {
-        // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
-        if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
-      })
+  if (hasOtherOwner) await noLinks.at(target, entry => lchown(entry, wanted.uid, wanted.gid)).catch(unlessForeign)
   if (wanted.isSymbolicLink()) return
   // A directory stays writable until the last round has filled it.
   if ((await copyExtendedAttributes(source, target)) || hasOtherOwner || mode !== wanted.mode)
     await noLinks.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
   if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
     await noLinks.on(target, pinned => utimes(pinned, wanted.atimeMs / 1000, wanted.mtimeMs / 1000))
+}
+
+/** Gives a folder the owner and the mode of another one, as far as this process may. Containers change both at the top of a volume. */
+export async function copyAccess(source: string, target: string): Promise<void> {
+  const { uid, gid, mode } = lstatSync(source)
+  // The peer creates its folders in this way. The snapshots of Instar 0.3.0 have kept nothing else.
+  if (uid === process.geteuid?.() && (mode & 0o777) === 0o700 && !isOfContainer(target)) return
+  for (const change of [(pinned: Buffer) => chown(pinned, uid, gid), (pinned: Buffer) => chmod(pinned, mode | 0o700)])
+    await noLinks.on(target, change).catch(unlessForeign)
+}
+
+/** Whether this process is the helper, and a folder belongs to another user of its namespace. */
+function isOfContainer(folder: string): boolean {
+  return /^ +1 /m.test(readProc('self/uid_map')) && lstatSync(folder).uid !== 0
+}
+
+/** Only root can give files away. The service runs as this process's user, so it can use the copy anyway. */
+function unlessForeign(error: unknown): void {
+  if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
 }
 
 /** Returns the values in hexadecimal, with ACLs last. Finds attributes only on Linux, and only if the path is valid UTF-8. */

@@ -1,11 +1,13 @@
 import { lstat, open, opendir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { closing } from '@instar/core'
+import { fileHelper } from '@instar/disk'
 
 const chunkBytes = 64 * 1024
 
 /** Counts the paths at which two folders differ. No process may change them meanwhile. */
 export async function countDifferences(one: string, other: string, signal: AbortSignal): Promise<number> {
+  if (fileHelper) return fileHelper.call('countDifferences', one, other, signal)
   let count = 0
   const [a, b] = [await pathsIn(one), await pathsIn(other)]
   for (const path of new Set([...a.keys(), ...b.keys()])) {

@@ -9,8 +9,8 @@ import { chmod, constants, copyFile, link, mkdir, rename, symlink } from 'node:f
 import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { noLinks, syncPath } from '@instar/disk'
-import { copyAttributes } from './attributes.js'
+import { fileHelper, noLinks, syncPath, type FileHelper } from '@instar/disk'
+import { copyAccess, copyAttributes } from './attributes.js'
 import { isWhiteout, makeWhiteout } from './roots.js'
 import { DirectoryScan, toBytes, unsure, type Entry, type OpenFiles } from './scan-directory.js'
 import { writeDifferences, type CompareThreads } from './write-differences.js'
@@ -35,6 +35,8 @@ const roundsMax = 8
 const briefMs = 10
 const filesAtOnce = 8
 const chunkBytes = 1024 * 1024
+/** Frees the helper's memory of a copy. After a failure, the helper has ended, and has none. */
+const unused = new FinalizationRegistry(id => void fileHelper?.call('forgetCopy', id).catch(() => undefined))
 
 /** Copies contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
 export class DirectoryCopy {
@@ -46,6 +48,8 @@ export class DirectoryCopy {
   readonly #scan: DirectoryScan
   readonly #from: string
   readonly #to: string
+  readonly #helper = fileHelper
+  #idInHelper: string | undefined
   #isLast = false
 
   constructor(init: DirectoryCopyInit) {
@@ -63,6 +67,7 @@ export class DirectoryCopy {
 
   /** Copies while the service runs, until the rounds stop getting shorter. Returns the expected duration of `finish` in milliseconds. */
   async catchUp(): Promise<number> {
+    if (this.#helper) return this.#continueIn(this.#helper, 'catchUp')
     let beforeMs = Infinity
     for (let round = 1; ; round++) {
       const tookMs = await this.#round()
@@ -73,10 +78,26 @@ export class DirectoryCopy {
   }
 
   /** Runs the last round, and returns its duration in milliseconds. No process may change the files meanwhile. */
-  finish(changes?: Pick<DirectoryCopyInit, 'signal' | 'onProgress'>): Promise<number> {
+  async finish(changes?: Pick<DirectoryCopyInit, 'signal' | 'onProgress'>): Promise<number> {
     this.#init = { ...this.#init, ...changes }
+    if (this.#helper) return this.#continueIn(this.#helper, 'finish')
     this.#isLast = true
+    await copyAccess(this.#init.from, this.#init.to)
     return this.#round()
+  }
+
+  async #continueIn(helper: FileHelper, step: 'catchUp' | 'finish'): Promise<number> {
+    const isFirst = this.#idInHelper === undefined
+    if (isFirst) unused.register(this, (this.#idInHelper = randomBytes(8).toString('hex')))
+    const done = await helper.call<{ ms: number; size: object }>(
+      'continueCopy',
+      this.#idInHelper,
+      this.#init,
+      step,
+      isFirst
+    )
+    Object.assign(this.size, done.size)
+    return done.ms
   }
 
   async #round(): Promise<number> {

@@ -10,7 +10,8 @@ import { existsSync } from 'node:fs'
 import { chmod, lstat, readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
-import { isInside, noLinks, sizeOfFolder } from '@instar/disk'
+import { fileHelper, isInside, noLinks, sizeOfFolder } from '@instar/disk'
+import { copyAccess } from './attributes.js'
 import { DirectoryCopy, type DirectoryCopyInit } from './copy-directory.js'
 import {
   directoryOf,
@@ -24,7 +25,7 @@ import {
   setOccupant,
   type Occupant
 } from './directories.js'
-import { dataFolderOf, storeOf } from './binding.js'
+import { dataFolderOf, findBinding, storeOf, writeBinding } from './binding.js'
 import { CompareThreads } from './write-differences.js'
 
 /** Names the state that the data folder must hold. */
@@ -45,6 +46,7 @@ export function isOccupant(stateDirectory: string, space: string): boolean {
 
 /** Brings a state's files into the data folder. If the state has no files, the folder becomes empty. @throws InstarError StateDamaged */
 export async function occupy(stateDirectory: string, { space, keep }: Occupation, signal: AbortSignal): Promise<void> {
+  if (fileHelper) return fileHelper.call('occupy', stateDirectory, { space, keep }, signal)
   const interrupted = findOccupant(stateDirectory)
   if (interrupted !== undefined && interrupted.phase !== 'at') await move(stateDirectory, interrupted, signal)
   const before = findOccupant(stateDirectory)?.space
@@ -79,6 +81,7 @@ export async function prepareSnapshot(
   signal: AbortSignal,
   options?: Pick<DirectoryCopyInit, 'onProgress' | 'openFiles'>
 ): Promise<void> {
+  if (fileHelper) return fileHelper.call('prepareSnapshot', stateDirectory, isLive, signal, options)
   if (findOccupant(stateDirectory) === undefined) return
   const files = unfinishedFilesOf(stateDirectory)
   await discardSnapshot(stateDirectory)
@@ -110,6 +113,7 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
 /** Deletes an unfinished snapshot. */
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
   forgetPrepared(stateDirectory)
+  if (fileHelper) return fileHelper.call('discardSnapshot', stateDirectory)
   await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
   // A snapshot that was interrupted just before its end already has the occupant's name, which the next snapshot needs.
   const occupant = findOccupant(stateDirectory)
@@ -127,6 +131,7 @@ export async function takeSnapshot(
   { from, to }: { readonly from: string; readonly to: string },
   signal: AbortSignal
 ): Promise<void> {
+  if (fileHelper) return fileHelper.call('takeSnapshot', stateDirectory, { from, to }, signal)
   invariant(isOccupant(stateDirectory, from), 'only the state in the data folder gets a snapshot')
   const files = unfinishedFilesOf(stateDirectory)
   const kept = directoryOf(stateDirectory, from)
@@ -146,6 +151,23 @@ export async function takeSnapshot(
     await discardSnapshot(stateDirectory)
     throw thrown
   }
+}
+
+/** Moves the snapshots from inside a bound folder to the peer's disk. A container can close its folder, or give all its files away. */
+export async function moveStoreOut(directory: string, signal: AbortSignal): Promise<void> {
+  const { folder = '', store } = findBinding(directory) ?? {}
+  if (store === undefined || !isInside(folder, store)) return
+  if (fileHelper) return fileHelper.call('moveStoreOut', directory, signal)
+  for (const name of ['files', 'aside'].filter(each => existsSync(join(store, each)))) {
+    const [from, to] = [join(store, name), join(directory, name)]
+    await noLinks.remove(to)
+    await noLinks.makeFolder(to)
+    await new DirectoryCopy({ from, to, signal, isDurable: true }).finish()
+  }
+  await noLinks.sync(directory)
+  await writeBinding(directory, folder)
+  await noLinks.remove(store)
+  if (noLinks.list(dirname(store)).length === 0) await noLinks.remove(dirname(store))
 }
 
 /** Lists the paths below `folder` that a snapshot lacks. It looks only `depth` levels deep, because callers are waiting. */
@@ -173,6 +195,7 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
   for (const path of [dirname(own), storeOf(stateDirectory)]) await noLinks.sync(path)
   await setOccupant(stateDirectory, { phase, space, move: id })
+  await copyAccess(from, to)
   // Between file systems, the entries are copied. The copy gets its second name once it is complete.
   const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
   await noLinks.remove(unfinished)

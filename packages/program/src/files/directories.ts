@@ -1,11 +1,11 @@
 // Says where the files of each state are (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every
 // other state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
 
-import { lstatSync } from 'node:fs'
+import { accessSync, constants, lstatSync } from 'node:fs'
 import { lstat, mkdir, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { InstarError, invariant, unlessMissing } from '@instar/core'
-import { noLinks } from '@instar/disk'
+import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
+import { fileHelper, noLinks } from '@instar/disk'
 import { makeAsidePath } from '@instar/simulator-runtime/host'
 import { claimName, dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
 
@@ -27,6 +27,16 @@ export interface Occupant {
 /** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */
 export function isOfService(name: string): boolean {
   return name !== 'lost+found' && name !== claimName && name !== snapshotsName
+}
+
+/** Whether the peer's user may not list a folder. */
+export function isClosed(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK | constants.X_OK)
+    return false
+  } catch (error) {
+    return errorCodeOf(error) === 'EACCES'
+  }
 }
 
 /** Whether the data folder is empty and not adopted. A program's own settings can name an adopted folder, even without `{data}`. */
@@ -100,6 +110,7 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
  * @param sinceMs skips the entries that have not changed since this wall clock time
  */
 export async function syncTree(path: string | Buffer, signal: AbortSignal, sinceMs = 0): Promise<void> {
+  if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs)
   signal.throwIfAborted()
   const found = lstatSync(path)
   if (found.isDirectory()) for (const name of await entriesOf(path)) await syncTree(inside(path, name), signal, sinceMs)

@@ -13,6 +13,7 @@ import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:
 import { dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, foldersOf, InstarError, sizeWords, type Program } from '@instar/core'
 import { freeBytes, isInside, noLinks, scratchSuffix, spareBytes, type DataPaths } from '@instar/disk'
+import { isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listSetAside, type SetAside } from '@instar/simulator-runtime/host'
 import { bind, boundFolders, dataFolderOf, findBinding, mountPointOf, storeOf } from './binding.js'
@@ -26,7 +27,7 @@ import {
   takeSnapshot,
   type Occupation
 } from './data-folder.js'
-import { directoryOf, findOccupant, isOfService, partsFileOf, setOccupant } from './directories.js'
+import { directoryOf, findOccupant, isClosed, isOfService, partsFileOf, setOccupant } from './directories.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 import type { OpenFiles } from './scan-directory.js'
 
@@ -356,9 +357,10 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
     accessSync(folder, constants.R_OK | constants.W_OK)
     return undefined
   } catch (error) {
+    if (errorCodeOf(error) === 'EACCES' && isSubordinateId(statSync(folder).uid)) return undefined
     return errorCodeOf(error) === 'EROFS'
       ? `${folder} is read-only for the peer: under systemd, stop the peer, set the value, and run \`sudo instar peer start\``
-      : `the peer's user may not change ${folder}: give it to that user with chown`
+      : `the peer's user may not change ${folder}: give it to that user with chown, or with \`instar service shift-ids\` if Docker has used it`
   }
 }
 
@@ -378,7 +380,7 @@ function hasSnapshot(directory: string, space: string): boolean {
 }
 
 function hasFiles(folder: string): boolean {
-  return existsSync(folder) && noLinks.list(realpathSync(folder)).some(isOfService)
+  return existsSync(folder) && (isClosed(folder) || noLinks.list(realpathSync(folder)).some(isOfService))
 }
 
 function mayHaveFiles(state: string, space: string): boolean {

@@ -9,7 +9,7 @@ import { readdir, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import type { ProcessPlan, ProgramPlan } from '@instar/core'
-import { noLinks } from '@instar/disk'
+import { fileHelper, noLinks } from '@instar/disk'
 
 /** The fields of a program or its plan that name images. */
 export type WithImages = Pick<ProgramPlan, 'name'> &
@@ -29,7 +29,8 @@ export function rootNameOf(
 ): string | undefined {
   if (image === undefined) return undefined
   const owner = program.processes?.[name]?.image === undefined ? (program.name ?? 'main') : name
-  const id = createHash('sha256').update(`${owner} ${image.digest} ${bundle}`).digest('hex').slice(0, 12)
+  const text = `${owner} ${image.digest} ${bundle}${image.container ? ' container' : ''}`
+  const id = createHash('sha256').update(text).digest('hex').slice(0, 12)
   return `_${owner.replace(/\W/g, '_')}_${id}`
 }
 
@@ -68,6 +69,7 @@ const entriesMax = 10_000
 
 /** Lists the files with content that a program has written into a root, largest first. Of a very large root, it lists only a part. */
 export async function writtenFilesIn(root: string): Promise<Array<{ path: string; bytes: number }>> {
+  if (fileHelper) return fileHelper.call('writtenFilesIn', root)
   const files = []
   const paths = ['']
   for (const path of paths) {

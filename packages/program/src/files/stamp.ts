@@ -12,8 +12,8 @@ import { lstatSync, opendirSync, statSync, type Stats } from 'node:fs'
 import { open, realpath, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { closing, InstarError, maybeParseJson } from '@instar/core'
-import { noLinks, replaceFile, writeSynced } from '@instar/disk'
-import { isOfService } from './directories.js'
+import { fileHelper, noLinks, replaceFile, writeSynced } from '@instar/disk'
+import { isClosed, isOfService } from './directories.js'
 import { claimName, dataFolderOf, findBinding, storeOf } from './binding.js'
 
 /** What the peer sees of its data folder. */
@@ -99,6 +99,7 @@ export function findClaim(folder: string): { readonly owner: string; readonly co
 
 /** Overwrites the claim in place, because a temporary file would look like a file of the service. */
 export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
+  if (fileHelper) return fileHelper.call('writeClaim', folder, owner, count)
   const bytes = Buffer.from(`${owner}\n${count}\n`)
   const path = join(folder, claimName)
   // The service may have put a link, a pipe or a folder there.
@@ -120,6 +121,8 @@ export function identityOf({ ino, birthtimeMs }: Stats): string {
 function sightOf(folder: string): Sight {
   const found = statSync(folder, { throwIfNoEntry: false })
   if (found?.isDirectory() !== true) return { hasFiles: false }
+  // A container closes a folder when it puts its data there.
+  if (isClosed(folder)) return { identity: identityOf(found), hasFiles: true }
   const entries = noLinks.on(folder, pinned => opendirSync(pinned))
   try {
     let entry = entries.readSync()

@@ -4,12 +4,12 @@
 import { existsSync } from 'node:fs'
 import { mkdir, realpath, rename } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError, messageOf, unlessMissing } from '@instar/core'
-import { removeDirectory } from '@instar/disk'
+import { InstarError, messageOf } from '@instar/core'
+import { noLinks, removeDirectory } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from './copy-directory.js'
 import { occupy } from './data-folder.js'
-import { directoryOf, entriesOf, findOccupant, partsFolder } from './directories.js'
+import { directoryOf, findOccupant, isOfService, partsFolder } from './directories.js'
 import { findClaim } from './stamp.js'
 import { markDirectory } from '@instar/simulator-runtime/host'
 import { assertUnused, claim } from './adopted.js'
@@ -55,7 +55,7 @@ export async function beginStateBackup(
     if (phase !== 'at' || !existsSync(path))
       throw new InstarError('BadInput', `The files in ${path} are incomplete now: see \`instar status\`.`)
     await removeDirectory(directoryOf(to, space))
-    await rename(join(to, 'data'), directoryOf(to, space))
+    await noLinks.rename(join(to, 'data'), directoryOf(to, space))
     return { path, space, isAdopted: path !== resolve(from, 'data') }
   }
 }
@@ -66,7 +66,7 @@ export async function assertReplaceable(directory: string, folder: BackedUpFolde
     await assertUnused(resolve(directory))
     if (folder?.isAdopted !== true) return
     await assertUnused(folder.path)
-    const isEmpty = ((await entriesOf(folder.path).catch(unlessMissing)) ?? []).length === 0
+    const isEmpty = !noLinks.list(folder.path).some(isOfService)
     if (!isEmpty && !(await owns(directory, folder)))
       throw new Error(`its files belong in ${folder.path}, which is not empty, so move that folder away first`)
   } catch (cause) {

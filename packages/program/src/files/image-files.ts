@@ -1,0 +1,104 @@
+// Copies files of an image with their owners. The peer's user owns all files of a bundle, so a container would see them as root's.
+
+import {
+  chmodSync,
+  existsSync,
+  lchownSync,
+  linkSync,
+  mkdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  utimesSync
+} from 'node:fs'
+import { constants, copyFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { imageTreePath, type ImageEntry } from '@instar/core'
+import { fileHelper, noLinks, syncTree } from '@instar/disk'
+import { entriesOf, inside } from './directories.js'
+import type { Owner } from './owners.js'
+
+/** A volume at one path of a container. */
+export interface MountedVolume {
+  readonly folder: string
+  /** The root of the image, in its verified bundle. */
+  readonly image: string
+  readonly path: string
+  /** The container's user, unless that is root. */
+  readonly user: Owner | undefined
+  readonly isReadOnly: boolean
+  /** Whether the folder is one of the operator's. */
+  readonly isBound: boolean
+  readonly fills: boolean
+}
+
+/** Marks a volume whose files are incomplete. */
+const fillingName = '.instar-filling'
+
+/** Makes the layer with all entries of an image that do not belong to root. It gets its name only when it is complete. */
+export async function makeOwnedLayer(image: string, layer: string): Promise<void> {
+  if (existsSync(layer)) return
+  if (fileHelper) return fileHelper.call('makeOwnedLayer', image, layer)
+  const [entries, wanted, next] = [entriesOfImage(image), new Set<string>(), `${layer}.new`]
+  for (const each of entries)
+    if (each.kind === 'hardlink' ? wanted.has(each.target) : each.owner !== undefined)
+      for (let { path } = each; path !== '.'; path = dirname(path)) wanted.add(path)
+  await noLinks.remove(next)
+  await noLinks.makeFolder(next)
+  await copyEntries(image, entries, path => (wanted.has(path) ? join(next, path) : undefined))
+  await syncTree(next)
+  await noLinks.rename(next, layer)
+}
+
+/** Gives an empty volume the owner, the mode and the files of the image's folder, as Docker does. No container may use the volume. */
+export async function fillVolume(volume: MountedVolume): Promise<void> {
+  if (fileHelper) return fileHelper.call('fillVolume', volume)
+  const { folder, image, path, fills, isReadOnly, isBound } = volume
+  if (isBound && isReadOnly) return
+  const [names, mark] = [await entriesOf(folder), join(folder, fillingName)]
+  const isUnfinished = names.some(name => name.toString() === fillingName)
+  if (isUnfinished ? !fills : names.length > 0 || statSync(folder).uid !== 0) return
+  if (fills) {
+    for (const name of names) if (name.toString() !== fillingName) await noLinks.remove(inside(folder, name))
+    if (!isUnfinished) await noLinks.create(mark).then(() => noLinks.sync(folder))
+    await copyEntries(image, entriesOfImage(image), each =>
+      `/${each}`.startsWith(`${path}/`) ? join(folder, each.slice(path.length)) : undefined
+    )
+    await syncTree(folder)
+  }
+  const { owner, mode } = accessOf(volume)
+  if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
+  chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
+  if (fills) await noLinks.remove(mark).then(() => noLinks.sync(folder))
+}
+
+/** Returns the owner and the mode that a container expects of a volume. The owner is undefined for root. */
+export function accessOf({ image, path, user }: MountedVolume): { owner: Owner | undefined; mode: number } {
+  const found = entriesOfImage(image)
+    .filter(each => each.kind === 'folder')
+    .find(each => `/${each.path}` === path)
+  return { owner: user ?? found?.owner, mode: found?.mode ?? 0o755 }
+}
+
+/** The peer has validated this list when it built the root. So no path leads through a link. */
+function entriesOfImage(image: string): ImageEntry[] {
+  return JSON.parse(readFileSync(join(image, '../files', imageTreePath), 'utf8')) as ImageEntry[]
+}
+
+async function copyEntries(
+  image: string,
+  entries: readonly ImageEntry[],
+  placeOf: (path: string) => string | undefined
+): Promise<void> {
+  for (const entry of entries) {
+    const [to, first] = [placeOf(entry.path), entry.kind === 'hardlink' ? placeOf(entry.target) : undefined]
+    if (to === undefined) continue
+    if (first !== undefined) linkSync(first, to)
+    else if (entry.kind === 'folder') mkdirSync(to)
+    else if (entry.kind === 'symlink') symlinkSync(entry.target, to)
+    else await copyFile(join(image, entry.path), to, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL)
+    if (entry.kind !== 'hardlink' && entry.owner !== undefined) lchownSync(to, ...entry.owner)
+    if (entry.kind === 'folder') chmodSync(to, entry.mode)
+    if (entry.kind === 'file' && entry.mtime !== undefined) utimesSync(to, entry.mtime, entry.mtime)
+  }
+}

@@ -1,0 +1,161 @@
+// Changes the owners of whole folders. Paths are strings with one character per byte here.
+
+import { appendFileSync, chmodSync, existsSync, lchownSync, lstatSync, readdirSync, type Stats } from 'node:fs'
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { errorCodeOf } from '@instar/core'
+import { fileHelper, isInside, noLinks, syncTree, type DataPaths } from '@instar/disk'
+import { idMax, isSubordinateId, type IdMap } from '@instar/sandbox'
+import { assertUnused } from './adopted.js'
+import { extendedAttributesOf, setExtendedAttributes } from './attributes.js'
+import { findDirectory, isClosed, isOfService } from './directories.js'
+import { toBytes } from './scan-directory.js'
+
+/** A user and a group. */
+export type Owner = readonly [uid: number, gid: number]
+type Access = readonly [...Owner, mode: number]
+/** One line of a backup's list. The volume is empty for the data folder. */
+type Listed = readonly [volume: string, space: string, path: string, ...Access]
+
+/** Gives the entries of a folder to another owner, and flushes that. @param from selects the entries of one user. Default: of all others */
+export async function giveFiles(folder: string, [uid, gid]: Owner, from?: number): Promise<void> {
+  if (fileHelper) return fileHelper.call('giveFiles', folder, [uid, gid], from)
+  const changed = await changeAccess(folder, ({ mode, ...found }, path) => {
+    if (from === undefined ? found.uid === uid : found.uid !== from) return undefined
+    // The peer has made this folder for one user. Now the other users of a container must be able to enter it.
+    return [uid, gid, path === '' && uid === 0 && from === 0 ? mode | 0o055 : mode]
+  })
+  if (changed > 0) await syncTree(folder)
+}
+
+/**
+ * Moves the owners of folders from Docker's ids `in` to those of a peer's containers, or `out` again. It needs root, and can be repeated
+ * after an interruption. @throws if a process uses one
+ */
+export async function shiftOwners(
+  folders: readonly string[],
+  way: 'in' | 'out',
+  [users, groups]: readonly [IdMap, IdMap]
+): Promise<void> {
+  // The peer's own id can also be an id of Docker. So root moves in a pass of its own, and a mark says that the other ids are shifted.
+  // Each pass covers all folders, because they can share files through hard links.
+  const pass = async (folder: string, shift: (id: number, map: IdMap) => number): Promise<void> => {
+    await changeAccess(folder, ({ uid, gid, mode }) => [shift(uid, users), shift(gid, groups), mode])
+    await syncTree(folder)
+  }
+  const mark = (folder: string, text: string) =>
+    setExtendedAttributes(Buffer.from(folder), [[shiftMark, Buffer.from(text).toString('hex')]])
+  const [first, second] = passes[way]
+  const repeated = new Set<string>()
+  for (const folder of folders) {
+    await assertUnused(folder)
+    const last = lastShiftOf(Buffer.from(folder))
+    if (last === way) repeated.add(folder)
+    // A restored folder has no mark, and neither has one above or below a shifted folder.
+    if (last === '' && way === 'in')
+      await changeAccess(folder, ({ uid }) => void (passes.out[1](uid, users) !== uid && repeated.add(folder)))
+  }
+  for (const folder of folders) mark(folder, repeated.has(folder) ? way : 'begun')
+  for (const folder of folders)
+    await pass(folder, (id, map) => (repeated.has(folder) && id === map.own ? id : first(id, map)))
+  for (const folder of folders) mark(folder, way)
+  for (const folder of folders) await pass(folder, second)
+}
+
+const shiftMark = 'user.instar.shifted'
+const passes = {
+  in: [(id, { first }) => (id > 0 && id <= idMax ? first + id - 1 : id), (id, { own }) => (id === 0 ? own : id)],
+  out: [
+    (id, { own }) => (id === own ? 0 : id),
+    (id, { first }) => (id >= first && id < first + idMax ? id - first + 1 : id)
+  ]
+} as const satisfies Record<string, ReadonlyArray<(id: number, map: IdMap) => number>>
+
+/** Whether the owners of a folder are already those of a peer's containers. */
+export function isShifted(folder: string): boolean {
+  if (!existsSync(folder)) return false
+  return isSubordinateId(lstatSync(folder).uid) || (!isClosed(folder) && lastShiftOf(Buffer.from(folder)) === 'in')
+}
+
+function lastShiftOf(folder: Buffer): string {
+  return Buffer.from(extendedAttributesOf(folder).get(shiftMark) ?? '', 'hex').toString()
+}
+
+/** Lists the owners and modes in the copy for a backup, and then opens all its files to the peer's user, who packs them. */
+export async function moveOwnersToList(copy: DataPaths): Promise<void> {
+  if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
+  // Without its helper, an ordinary user has copied only its own files.
+  if (process.geteuid?.() !== 0) return
+  for (const volume of ['', ...noLinks.list(copy.volumes)]) {
+    const files = join(directoryIn(copy, volume), 'files')
+    for (const space of noLinks.list(files))
+      await changeAccess(join(files, space), (found, path) => {
+        const { uid, gid, mode } = found
+        // With the bit setuid, the copy would run as another user than its original.
+        const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
+        if (uid === 0 && gid === 0 && opened === mode) return undefined
+        appendFileSync(copy.owners, `${JSON.stringify([volume, space, path, uid, gid, mode] satisfies Listed)}\n`)
+        return [0, 0, opened]
+      })
+  }
+}
+
+/** Undoes {@link moveOwnersToList} in a restored peer, and deletes the list. */
+export async function applyOwnersList(paths: DataPaths): Promise<void> {
+  if (!existsSync(paths.owners)) return
+  if (fileHelper) return fileHelper.call('applyOwnersList', paths)
+  const folders = new Map<string, string | undefined>()
+  for await (const line of (await open(paths.owners)).readLines()) {
+    const [volume, space, path, ...access] = JSON.parse(line) as Listed
+    const key = `${volume} ${space}`
+    if (!folders.has(key)) folders.set(key, await findDirectory(directoryIn(paths, volume), space))
+    const folder = folders.get(key)
+    if (folder !== undefined && isInside(folder, join(folder, path))) setAccess(below(folder, path), access)
+  }
+  for (const folder of folders.values()) if (folder !== undefined) await syncTree(folder)
+  await noLinks.remove(paths.owners)
+  await noLinks.sync(paths.root)
+}
+
+function directoryIn({ state, volumes }: DataPaths, volume: string): string {
+  return volume === '' ? state : join(volumes, volume)
+}
+
+/** Visits each entry once, also if it has several names, and stays on one file system. Returns the number of changed entries. */
+async function changeAccess(
+  folder: string,
+  change: (found: Stats, path: string) => Access | undefined
+): Promise<number> {
+  const [paths, seen, { dev }] = [[''], new Set<number>(), lstatSync(folder)]
+  let changed = 0
+  for (let path; (path = paths.pop()) !== undefined;) {
+    await nextTurn()
+    const found = noLinks.at(below(folder, path), entry => lstatSync(entry))
+    if (found.dev !== dev || seen.has(found.ino)) continue
+    if (found.nlink > 1) seen.add(found.ino)
+    const access = change(found, path)
+    if (access && access.join() !== [found.uid, found.gid, found.mode].join() && setAccess(below(folder, path), access))
+      changed++
+    for (const name of found.isDirectory() ? noLinks.on(below(folder, path), each => readdirSync(each, 'latin1')) : [])
+      if (path !== '' || isOfService(name)) paths.push(`${path}/${name}`)
+  }
+  return changed
+}
+
+function setAccess(path: Buffer, [uid, gid, mode]: Access): boolean {
+  try {
+    noLinks.at(path, entry => lchownSync(entry, uid, gid))
+    // A new owner clears the bits setuid and setgid.
+    if (lstatSync(path).mode !== mode) noLinks.on(path, pinned => chmodSync(pinned, mode))
+    return true
+  } catch (error) {
+    // The entry belongs to a stranger, has no mode of its own, or was deleted by the operator.
+    if (['EPERM', 'EINVAL', 'ELOOP', 'ENOENT'].includes(errorCodeOf(error))) return false
+    throw error
+  }
+}
+
+function below(folder: string, path: string): Buffer {
+  return Buffer.concat([Buffer.from(folder), toBytes(path)])
+}

@@ -1,0 +1,103 @@
+// Calls functions in another process. Each side can call the other, because a callback in the arguments stays at its caller.
+
+import { addAbortListener } from 'node:events'
+import { InstarError, messageOf, type ErrorCode } from '@instar/core'
+
+type Callable = (...args: never[]) => unknown
+
+/** A call, its outcome, or the news that one of its signals has aborted. */
+export type Message = { readonly id: number } & (
+  | { readonly kind: 'call'; readonly name: string; readonly args: unknown }
+  | { readonly kind: 'result'; readonly value: unknown }
+  | { readonly kind: 'error'; readonly error: Error & Pick<InstarError, 'detail'> & { code: ErrorCode } }
+  | { readonly kind: 'abort' }
+)
+
+/** One end of a connection. Its messages need structured cloning. */
+export class Channel {
+  readonly #send: (message: Message) => void
+  readonly #functions: Map<string, Callable>
+  readonly #sent = new Map<number, PromiseWithResolvers<unknown>>()
+  readonly #received = new Map<number, AbortController>()
+  #lastId = 0
+
+  constructor(send: (message: Message) => void, functions: Readonly<Record<string, Callable>> = {}) {
+    this.#send = send
+    this.#functions = new Map(Object.entries(functions))
+  }
+
+  /** Whether no call waits for the other side. */
+  get isIdle(): boolean {
+    return this.#sent.size === 0
+  }
+
+  /** Calls a function of the other side. Even after an abort, it waits until that function has ended. */
+  async call(name: string, args: readonly unknown[]): Promise<unknown> {
+    const [id, outcome] = [++this.#lastId, Promise.withResolvers()]
+    const [callbacks, signals] = [new Array<string>(), new Array<AbortSignal>()]
+    const plain = replaceIn(args, value => {
+      if (value instanceof AbortSignal) return { $signal: signals.push(value) }
+      if (typeof value !== 'function') return undefined
+      const $callback = `${id}.${callbacks.length}`
+      callbacks.push($callback)
+      this.#functions.set($callback, value as Callable)
+      return { $callback }
+    })
+    this.#sent.set(id, outcome)
+    this.#send({ id, kind: 'call', name, args: plain })
+    const listeners = signals.map(signal => addAbortListener(signal, () => this.#send({ id, kind: 'abort' })))
+    try {
+      return await outcome.promise
+    } catch (thrown) {
+      for (const signal of signals) signal.throwIfAborted()
+      throw thrown
+    } finally {
+      this.#sent.delete(id)
+      for (const each of listeners) each[Symbol.dispose]()
+      for (const each of callbacks) this.#functions.delete(each)
+    }
+  }
+
+  /** Takes a message of the other side. */
+  receive(message: Message): void {
+    const { id } = message
+    if (message.kind === 'call') return void this.#run(id, message.name, message.args)
+    if (message.kind === 'abort') return this.#received.get(id)?.abort()
+    if (message.kind === 'result') return this.#sent.get(id)?.resolve(message.value)
+    const { name, code, message: text, detail } = message.error
+    const error = name === 'InstarError' ? new InstarError(code, text, { detail }) : new Error(text)
+    this.#sent.get(id)?.reject(Object.assign(error, message.error))
+  }
+
+  /** Rejects all open calls, because the other side has ended. */
+  fail(error: Error): void {
+    for (const each of this.#sent.values()) each.reject(error)
+  }
+
+  async #run(id: number, name: string, plain: unknown): Promise<void> {
+    const stop = new AbortController()
+    this.#received.set(id, stop)
+    const args = replaceIn(plain, value => {
+      const { $signal, $callback } = Object(value) as { $signal?: number; $callback?: string }
+      return $signal ? stop.signal : $callback && ((...words: unknown[]) => this.call($callback, words))
+    })
+    try {
+      // A callback may come after its call has ended.
+      this.#send({ id, kind: 'result', value: await this.#functions.get(name)?.(...(args as never[])) })
+    } catch (thrown) {
+      const fields = Object.fromEntries(Object.entries(Object(thrown) as object))
+      this.#send({ id, kind: 'error', error: { ...fields, message: messageOf(thrown, Infinity) } as never })
+    } finally {
+      this.#received.delete(id)
+    }
+  }
+}
+
+/** Copies lists and plain objects. A result of `replace` takes the place of its value. */
+function replaceIn(value: unknown, replace: (value: unknown) => unknown): unknown {
+  const other = replace(value)
+  if (other !== undefined) return other
+  if (Array.isArray(value)) return value.map(each => replaceIn(each, replace))
+  if (value?.constructor !== Object) return value
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, replaceIn(each, replace)]))
+}

@@ -1,0 +1,33 @@
+// The process that works on files as the root of the containers. It runs the same functions as the peer, with more rights.
+
+import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
+import { adoptDirectory } from '../files/adopted.js'
+import { countDifferences } from '../files/compare-folders.js'
+import { DirectoryCopy, type DirectoryCopyInit } from '../files/copy-directory.js'
+import * as dataFolder from '../files/data-folder.js'
+import { syncTree } from '../files/directories.js'
+import * as imageFiles from '../files/image-files.js'
+import * as owners from '../files/owners.js'
+import { writtenFilesIn } from '../files/roots.js'
+import { writeClaim } from '../files/stamp.js'
+import { Channel, type Message } from './channel.js'
+
+const copies = new Map<string, DirectoryCopy>()
+
+async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp' | 'finish', isFirst: boolean) {
+  const copy = isFirst ? new DirectoryCopy(init) : copies.get(id)
+  if (copy === undefined) throw new Error('the helper for files has ended during a copy')
+  copies.set(id, copy)
+  return { ms: await copy[step](init), size: copy.size }
+}
+
+const channel = new Channel(message => process.send?.(message), {
+  ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners },
+  ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
+  ...{ continueCopy, forgetCopy: (id: string) => copies.delete(id) }
+})
+process.on('message', (message: Message) => channel.receive(message))
+// A service manager may signal all processes, while the peer still needs its helper.
+for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined)
+// A new peer may start at once, and must be alone with the files.
+process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'))
