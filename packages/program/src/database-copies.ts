@@ -128,7 +128,7 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
   if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
 
   const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
-  const connect = (): Promise<Socket> => namespaces.connect(serverPort)
+  const connect = (): Promise<Socket> => namespaces.connect(loopback, serverPort)
   const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect }
   databaseCopies.push(copy)
   namespaces.write('hosts', `${loopback} localhost\n`)

@@ -56,7 +56,7 @@ export function commandOf(job: ProgramJob, name: 'migrate' | 'reverse' | 'onUpgr
 export async function runMigrations(migrations: readonly Migration[], signal: AbortSignal): Promise<void> {
   const [first] = migrations
   if (first === undefined) return
-  const job = { ...first.job, signal }
+  const job = { ...first.job, signal, isUpgrade: true }
   const other = migrations.findIndex(each => each.job.version !== job.version)
   const count = other === -1 ? migrations.length : other
   const begunMs = Date.now()

@@ -34,6 +34,7 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
   await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
   if (signal.aborted) return
   await job.volumes?.tidy()
+  await job.containers?.tidy()
   await databasesOf(job)?.dropUnused()
 }
 

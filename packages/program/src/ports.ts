@@ -15,6 +15,7 @@ import { createServer, isIPv6, type Server } from 'node:net'
 import {
   endpointsOf,
   errorCodeOf,
+  hasContainers,
   InstarError,
   isDirect,
   messageOf,
@@ -133,8 +134,11 @@ export class Ports {
       for (const { authorsPort, ...each } of wanted) {
         const key = isSecond ? `${each.name}.second` : each.name
         const port = each.port ?? this.#chosen.get(key) ?? (await this.#choose(each.name, key, given))
-        // Pasta brings the callers of a direct endpoint to the program's outer address.
-        const inside = { host: isDirect(each) ? '0.0.0.0' : loopback, port: authorsPort ?? port }
+        // Pasta brings the callers of a direct endpoint to the program's outer address. The peer calls a container over its bridge.
+        const inside = {
+          host: isDirect(each) || hasContainers(program) ? '0.0.0.0' : loopback,
+          port: authorsPort ?? port
+        }
         bound.push({ ...each, port, ...(isPrivate && { inside }), ...(isSecond && { isSecond }) })
       }
       return bound

@@ -16,10 +16,19 @@ import { dataFolderOf } from './files/binding.js'
 import { stateError, unbuildable } from '@instar/simulator-runtime/host'
 import { syncTree } from './files/directories.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
-import { type ProcessExit, createRedaction, type Command, type Launcher, type RunningCommand } from '@instar/sandbox'
+import {
+  type ProcessExit,
+  createRedaction,
+  type Command,
+  type Launcher,
+  type Reach,
+  type RunningCommand
+} from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
 import { hasPrivateNetwork, type BoundEndpoint } from './ports.js'
-import { openNetworkOfCommand, type DatabaseCopy, type ProgramNetwork } from './program-network.js'
+import type { ContainerFiles } from './containers.js'
+import type { ProcessHistory } from './process-history.js'
+import { networkFilesOf, openNetworkOfCommand, type DatabaseCopy, type ProgramNetwork } from './program-network.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
 import { viewOfMembers, type MemberSource } from './member-view.js'
@@ -57,6 +66,8 @@ export interface ProgramPlace {
   /** Absent in a rehearsal. */
   readonly databaseWatch?: DatabaseWatch | undefined
   readonly volumes?: FolderVolumes | undefined
+  readonly containers?: ContainerFiles | undefined
+  readonly history?: ProcessHistory | undefined
   readonly members?: MemberSource | undefined
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
@@ -74,6 +85,8 @@ export interface ProgramJob extends ProgramPlace {
   readonly values: ConfigValues
   /** Returns the program's endpoints with their addresses at this peer. */
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
+  /** Set for the first start on the data of another version. That start may migrate the data. */
+  readonly isUpgrade?: boolean
   /** Aborting this signal kills a running migration, or a program that is not ready yet. */
   readonly signal: AbortSignal
 }
@@ -134,7 +147,7 @@ export async function untilExit(command: RunningCommand, signal: AbortSignal): P
   return exit
 }
 
-interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards'> {
+interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside'> {
   /** The value of `{file}`. The command may write to its folder. */
   readonly file?: string
   /** The open network of the program. Without it, a program with a private network gets one for this command. */
@@ -174,7 +187,7 @@ export async function prepareSandboxes(job: ProgramJob): Promise<void> {
 async function toCommand(
   job: ProgramJob,
   words: readonly string[],
-  { source, group, network, file, afterwards }: LaunchOptions
+  { source, group, network, file, afterwards, inside }: LaunchOptions
 ): Promise<Command> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
@@ -204,7 +217,8 @@ async function toCommand(
   })
   return {
     argv,
-    reach: { ...reach, namespaces: network?.namespaces },
+    reach: { ...reach, namespaces: network?.namespaces, container: network && containerOf(job, network) },
+    inside,
     afterwards,
     group,
     process: source === 'program' ? nameOf(job) : undefined,
@@ -215,6 +229,16 @@ async function toCommand(
     stopMs: source === 'program' && !isRehearsal ? (job.process.stopMs ?? stopMsDefault) : undefined,
     redact: createRedaction({ ...config, ...Object.fromEntries(bindings) })
   }
+}
+
+function containerOf(job: ProgramJob, { networkOf }: ProgramNetwork): Reach['container'] {
+  const { process, config, copyOf } = job
+  const container = process.image?.container
+  if (container === undefined) return undefined
+  const network = networkOf(process.name)
+  const secrets = Object.entries(container.secrets ?? {}).map(([path, name]) => [path, config[name] ?? ''] as const)
+  const files = { ...networkFilesOf(job, process, network === 'machine'), ...Object.fromEntries(secrets) }
+  return { ...container, network, files, devices: copyOf === undefined ? container.devices : undefined }
 }
 
 /**

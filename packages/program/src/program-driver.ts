@@ -361,12 +361,12 @@ export class ProgramDriver implements Driver {
       .finally(() => (this.#hostStart = undefined)))
   }
 
-  async #crashed(exit: Pick<ServiceExit, 'cause' | 'process'>, isMissing: () => boolean): Promise<void> {
+  async #crashed(exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean): Promise<void> {
     // The core must get the result of the last switch first.
     await nextTurn()
     const plan = this.#last?.plan
     if (plan === undefined || !isMissing()) return
-    const crash = { suspect: plan.object.revision }
+    const crash = { ...exit.crash, suspect: plan.object.revision }
     // The core may be in a long pause before it restarts another process.
     if (!this.#isUp && exit.process !== undefined) this.#report({ ...exit, plan, crash })
     await this.#end({ ...exit, crash })

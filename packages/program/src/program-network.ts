@@ -5,21 +5,33 @@
 // - A *door* is a loopback address inside that the peer relays to the same address on the machine. Bound databases, the members' addresses
 //   and a local DNS resolver have doors.
 //
+// Each container has such a network for itself. A bridge connects them, and the peer calls them from the bridge's address.
+//
 // The network of a rehearsal has one opening through which a host queries the main endpoint, and doors to the copies of its databases.
 
-import { createSocket, type Socket as UdpSocket } from 'node:dgram'
+import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
-import { connect, createServer, isIP, isIPv6, type AddressInfo, type Server, type Socket } from 'node:net'
-import { hostname } from 'node:os'
-import { InstarError, isDirect, mainEndpoint, messageOf, processesOf, type ProgramPlan } from '@instar/core'
+import { existsSync } from 'node:fs'
+import { createServer, isIPv6, type AddressInfo, type Socket } from 'node:net'
+import { hostname, networkInterfaces } from 'node:os'
+import {
+  hasContainers,
+  InstarError,
+  isDirect,
+  mainEndpoint,
+  messageOf,
+  processesOf,
+  type Container,
+  type ProcessPlan,
+  type ProgramPlan
+} from '@instar/core'
 import type { DirectPort, Launcher, Namespaces, RootLayers } from '@instar/sandbox'
-import type { ConfigValues } from '@instar/simulator-runtime'
-import { databaseServersOf } from './database-watch.js'
+import type { ContainerFiles } from './containers.js'
+import { useFileHelper } from './file-helper.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
 import { rootNameOf } from './files/roots.js'
-import type { MemberSource } from './member-view.js'
-import { hasPrivateNetwork, loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
+import { hasPrivateNetwork, loopback, portInside, type BoundEndpoint } from './ports.js'
+import { Doors, hostLines, listenInside, readOrEmpty, relay, relayDatagrams, type DoorsJob } from './relays.js'
 
 /** The copy of a database in a rehearsal. */
 export interface DatabaseCopy {
@@ -31,17 +43,14 @@ export interface DatabaseCopy {
 }
 
 /** Says whose network to open. */
-interface NetworkJob {
-  readonly launcher: Pick<Launcher, 'openNamespaces'>
-  readonly program: ProgramPlan
+interface NetworkJob extends DoorsJob {
+  readonly launcher: Pick<Launcher, 'openNamespaces' | 'sandbox'>
   readonly version: number
-  readonly values: ConfigValues
   readonly folderOf: (bundle: string) => Promise<string>
-  readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   readonly copyOf?: string
   readonly databaseCopies?: readonly DatabaseCopy[]
   readonly volumes?: FolderVolumes | undefined
-  readonly members?: Pick<MemberSource, 'addresses'> | undefined
+  readonly containers?: ContainerFiles | undefined
 }
 
 /** The network that the commands of one program share. It also holds the roots of their images. */
@@ -49,17 +58,17 @@ export interface ProgramNetwork {
   readonly namespaces: Namespaces
   /** The port of the machine's loopback that leads to the main endpoint. */
   readonly mainPort: number | undefined
+  /** Returns the network of a container. */
+  readonly networkOf: (process: string) => Namespaces | 'machine'
   /** Connects to the program. It rejects while the program does not listen, which a relayed port would hide. */
   readonly connect: (endpoint: BoundEndpoint) => Promise<Socket>
   /** Kills the commands that still run, and waits until the ports and the roots are free. Never rejects. */
   readonly close: () => Promise<void>
 }
 
-const doorsEveryMs = 1000
-/** A program must not use up the peer's open files. */
-const socketsPerDoorMax = 1024
-const dnsPort = 53
-const dnsAnswerMs = 10_000
+/** The peer's address on the bridge. Like Docker's, it lies in 172.16.0.0/12, where applications expect their proxy. */
+const gateway = '172.29.254.129'
+const udpQuietMs = 120_000
 
 /**
  * Opens the network of a program, unless the program uses the machine's. Only one may be open for a state directory, and no files of the
@@ -83,6 +92,9 @@ export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
   if (!hasPrivateNetwork(job.program)) return
   const endpoint = (await job.endpoints()).find(each => isIPv6(each.host) && each.host !== '::')
   if (endpoint !== undefined) throw refusal(job, `that has only IPv4: set endpoint.${endpoint.name} to an IPv4 address`)
+  const devices = processesOf(job.program).flatMap(each => Object.values(each.image?.container?.devices ?? {}))
+  const missing = devices.find(path => !existsSync(path))
+  if (missing !== undefined) throw refusal(job, `this machine has no device ${missing}: connect it, or load its driver`)
   await (await open(job, [], new Map())).close()
 }
 
@@ -91,38 +103,105 @@ async function open(
   endpoints: readonly BoundEndpoint[],
   roots: ReadonlyMap<string, RootLayers>
 ): Promise<ProgramNetwork> {
-  const isRehearsal = job.copyOf !== undefined
-  const ports = isRehearsal ? undefined : endpoints.filter(isDirect).flatMap(toDirectPorts)
-  const namespaces = await job.launcher.openNamespaces({ roots, ports, isVolatile: isRehearsal }).catch(fail)
-  const servers = new Map<string, Server>()
-  const doors = new Doors(job, namespaces)
-  const close = (): Promise<void> => {
-    for (const server of servers.values()) server.close()
-    return namespaces.close().then(() => doors.close())
-  }
-  function fail(cause: unknown): never {
+  const { program, copyOf, databaseCopies = [] } = job
+  const fail = (cause: unknown): never => {
     throw refusal(job, messageOf(cause), cause)
   }
-  const connectTo = (endpoint: BoundEndpoint): Promise<Socket> => namespaces.connect(portInside(endpoint))
+  const [namespaces, bridged] = await openNamespaces(job, endpoints, roots).catch(fail)
+  const relays: Array<{ close: () => unknown }> = []
+  const close = (): Promise<void> => {
+    for (const each of relays.splice(0)) each.close()
+    return namespaces.close()
+  }
+  const connect = (endpoint: BoundEndpoint) =>
+    namespaces.connect(addressOf(program, endpoint.process), portInside(endpoint))
+  const networkOf = (process: string) => bridged.get(addressOf(program, process)) ?? 'machine'
+  let mainPort: number | undefined
   try {
-    namespaces.write('hosts', hostsOf(job.program))
+    namespaces.write('hosts', hostsOf(program))
     namespaces.write('resolv.conf', '')
-    if (!isRehearsal) await doors.open()
-    for (const copy of job.databaseCopies ?? []) {
-      const door = Object.assign(await namespaces.listen(loopback, copy.port), { maxConnections: socketsPerDoorMax })
-      servers.set(`database.${copy.name}`, relay(door, copy.connect))
+    for (const network of [namespaces, ...bridged.values()]) {
+      const doors = new Doors(job, network, network === namespaces && hasContainers(program) ? gateway : undefined)
+      relays.push(doors)
+      if (copyOf === undefined) await doors.open()
+      for (const copy of databaseCopies)
+        relays.push(await listenInside(network, { ...copy, host: loopback }, copy.connect))
     }
-    for (const endpoint of endpoints.filter(each => (isRehearsal ? each.name === mainEndpoint : !isDirect(each)))) {
-      const server = relay(createServer(), () => connectTo(endpoint))
-      servers.set(endpoint.name, server)
-      await once(server.listen(isRehearsal ? 0 : endpoint.port, loopback), 'listening')
+    for (const endpoint of endpoints.filter(each => (copyOf ? each.name === mainEndpoint : !isDirect(each)))) {
+      const server = relay(createServer(), () => connect(endpoint))
+      relays.push(server)
+      await once(server.listen(copyOf ? 0 : endpoint.port, loopback), 'listening')
+      if (endpoint.name === mainEndpoint) mainPort = (server.address() as AddressInfo).port
+    }
+    for (const endpoint of endpoints.filter(each => copyOf === undefined && isRelayed(program, each))) {
+      const target = { host: addressOf(program, endpoint.process), port: portInside(endpoint) }
+      const door = relayDatagrams(createSocket('udp4'), () => namespaces.bind('0.0.0.0', 0), target, udpQuietMs)
+      relays.push(door)
+      await once(door.bind(endpoint.port, outerHostOf(endpoint)), 'listening')
     }
   } catch (thrown) {
     await close()
     fail(thrown)
   }
-  const mainPort = (servers.get(mainEndpoint)?.address() as AddressInfo | undefined)?.port
-  return { namespaces, mainPort, connect: connectTo, close }
+  return { namespaces, mainPort, networkOf, connect, close }
+}
+
+/** Returns the shared namespaces, and the networks of the containers by their addresses. */
+async function openNamespaces(
+  { launcher, program, copyOf }: NetworkJob,
+  endpoints: readonly BoundEndpoint[],
+  roots: ReadonlyMap<string, RootLayers>
+): Promise<readonly [Namespaces, ReadonlyMap<string, Namespaces>]> {
+  const isVolatile = copyOf !== undefined
+  const direct = endpoints.filter(each => isDirect(each) && !isRelayed(program, each))
+  const portsAt = (address: string) =>
+    isVolatile ? undefined : direct.filter(each => addressOf(program, each.process) === address).flatMap(toDirectPorts)
+  if (!hasContainers(program))
+    return [await launcher.openNamespaces({ roots, ports: portsAt(loopback), isVolatile }), new Map()]
+  const users = launcher.sandbox && (await useFileHelper())
+  // A rehearsal never gets the machine's network.
+  const hasOwn = ({ networkOf, hostNetwork }: Container = {}) => networkOf === undefined && (isVolatile || !hostNetwork)
+  const addresses = processesOf(program).flatMap(each =>
+    hasOwn(each.image?.container) ? addressOf(program, each.name) : []
+  )
+  const first = launcher.openNamespaces({ roots, users, isVolatile })
+  const others = addresses.map(each =>
+    launcher.openNamespaces({ roots: new Map(), users, isVolatile, ports: portsAt(each) })
+  )
+  const opened = await Promise.allSettled([first, ...others])
+  try {
+    const [shared, ...own] = await Promise.all([first, ...others])
+    const bridged = new Map(own.map((each, i) => [addresses[i] ?? '', each]))
+    await shared.bridge(gateway, bridged)
+    return [shared, bridged]
+  } catch (thrown) {
+    for (const each of opened) if (each.status === 'fulfilled') await each.value.close()
+    throw thrown
+  }
+}
+
+/** Returns the address at which the peer and the other processes reach a process. Default: the main process. */
+function addressOf(program: ProgramPlan, name = program.name ?? 'main'): string {
+  if (!hasContainers(program)) return loopback
+  const processes = processesOf(program)
+  const owner = processes.find(each => each.name === name)?.image?.container?.networkOf ?? name
+  return gateway.replace(/\d+$/, last => `${Number(last) + 1 + processes.findIndex(each => each.name === owner)}`)
+}
+
+/**
+ * Whether the peer carries a UDP endpoint itself, which hides the callers' addresses. Pasta may not open a port below 1024. Debian 12's
+ * also drops the answers to callers on loopback, if the outer and the inner port differ.
+ */
+function isRelayed(program: ProgramPlan, endpoint: BoundEndpoint): boolean {
+  const host = outerHostOf(endpoint)
+  const hasLocalCallers = host === loopback || (host === '0.0.0.0' && hasContainers(program))
+  return (
+    endpoint.kind === 'udp' && (endpoint.port < 1024 || (hasLocalCallers && endpoint.port !== portInside(endpoint)))
+  )
+}
+
+function outerHostOf({ host }: BoundEndpoint): string {
+  return host === '::' ? '0.0.0.0' : host
 }
 
 function refusal({ program, version }: NetworkJob, reason: string, cause?: unknown): InstarError {
@@ -133,153 +212,57 @@ function refusal({ program, version }: NetworkJob, reason: string, cause?: unkno
   })
 }
 
-async function rootsOf({ program, volumes, folderOf }: NetworkJob): Promise<Map<string, RootLayers>> {
+async function rootsOf({ program, volumes, containers, folderOf }: NetworkJob): Promise<Map<string, RootLayers>> {
   const roots = new Map<string, RootLayers>()
   for (const process of processesOf(program)) {
     const name = rootNameOf(program, process)
-    if (name !== undefined && volumes !== undefined)
-      roots.set(name, { image: await folderOf(process.bundle), directory: volumes.directoryOf(name) })
+    if (name === undefined || volumes === undefined) continue
+    const image = await folderOf(process.bundle)
+    const owned = hasContainers(program) ? await containers?.layerOf(process.bundle, image) : undefined
+    roots.set(name, { image, owned, directory: volumes.directoryOf(name) })
   }
   return roots
 }
 
 function toDirectPorts(endpoint: BoundEndpoint): DirectPort[] {
   const { kind, port } = endpoint
-  const host = endpoint.host === '::' ? '0.0.0.0' : endpoint.host
+  const host = outerHostOf(endpoint)
   const protocols = kind === 'udp' ? (['udp'] as const) : (['tcp', 'udp'] as const)
   return protocols.map(protocol => ({ protocol, host, port, inner: portInside(endpoint) }))
 }
 
-/** The processes come first, so that they hide machines with the same names. */
+/** Returns the text of /etc/hosts. The processes come first, so that they hide machines with the same names. */
 function hostsOf(program: ProgramPlan): string {
-  const names = ['localhost', ...processesOf(program).flatMap(({ name, aliases = [] }) => [name, ...aliases])]
-  const others = hostLines().filter(([, ...aliases]) => !aliases.some(each => names.includes(each)))
-  const lines = [...names.map(name => [loopback, name]), ['::1', 'localhost'], ...others, [loopback, hostname()]]
+  const own = processesOf(program).flatMap(({ name, aliases = [] }) =>
+    [name, ...aliases].map(each => [addressOf(program, name), each])
+  )
+  const lines = [[loopback, 'localhost'], ...own, ['::1', 'localhost']]
+  const others = hostLines().filter(([, ...aliases]) => !lines.some(([, name = '']) => aliases.includes(name)))
+  return toLines([...lines, ...others, [loopback, hostname()]])
+}
+
+/** Returns the files in /etc that describe the network of a container, by their paths. */
+export function networkFilesOf(
+  { program, copyOf }: NetworkJob,
+  { name, image }: ProcessPlan,
+  isOfMachine: boolean
+): Record<string, string> {
+  const { hosts = {}, hostname: ownName = hostname() } = image?.container ?? {}
+  // As under Docker, this address leads to the servers that listen on all addresses of the machine.
+  const machine = () =>
+    Object.values(networkInterfaces())
+      .flat()
+      .find(each => each?.family === 'IPv4' && !each.internal)?.address
+  const extra = Object.entries(hosts).map(([host, ip]) => [ip === 'host-gateway' ? (machine() ?? gateway) : ip, host])
+  const first = toLines([...extra, [isOfMachine ? loopback : addressOf(program, name), ownName]])
+  const resolvers = copyOf === undefined ? readOrEmpty('/etc/resolv.conf') : ''
+  return {
+    '/etc/hostname': `${ownName}\n`,
+    '/etc/hosts': first + (isOfMachine ? readOrEmpty('/etc/hosts') : hostsOf(program)),
+    '/etc/resolv.conf': isOfMachine ? resolvers : `nameserver ${gateway}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`
+  }
+}
+
+function toLines(lines: ReadonlyArray<readonly string[]>): string {
   return lines.map(words => `${words.join(' ')}\n`).join('')
-}
-
-/** Returns the lines of the machine's /etc/hosts, each as an address and its names. */
-function hostLines(): string[][] {
-  const lines = readOrEmpty('/etc/hosts').split('\n')
-  return lines.map(line => line.replace(/#.*/, '').trim().split(/\s+/)).filter(words => words.length > 1)
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    // A machine without a network may lack the file.
-    return ''
-  }
-}
-
-/** Keeps the doors of one network up to date. Members join, and a machine gets its resolver only once it is online. */
-class Doors {
-  readonly #job: NetworkJob
-  readonly #namespaces: Namespaces
-  readonly #open = new Map<string, Server | UdpSocket>()
-  #databases: readonly Address[] = []
-  #ownPorts: readonly number[] = []
-  #resolverText = ''
-  #timer: NodeJS.Timeout | undefined
-  #isClosed = false
-
-  constructor(job: NetworkJob, namespaces: Namespaces) {
-    this.#job = job
-    this.#namespaces = namespaces
-  }
-
-  async open(): Promise<void> {
-    const { program, values, endpoints } = this.#job
-    const hosts = [[loopback, 'localhost'], ...hostLines()]
-    this.#databases = databaseServersOf(program, values).flatMap(({ host, port }) =>
-      (isIP(host) === 0 ? hosts.filter(words => words.includes(host)) : [[host]]).map(([ip = '']) => ({
-        host: ip,
-        port
-      }))
-    )
-    this.#ownPorts = (await endpoints()).map(portInside)
-    await this.#update()
-  }
-
-  close(): void {
-    this.#isClosed = true
-    clearTimeout(this.#timer)
-    for (const door of this.#open.values()) door.close()
-    this.#open.clear()
-  }
-
-  async #update(): Promise<void> {
-    const text = readOrEmpty('/etc/resolv.conf')
-    if (text !== this.#resolverText) this.#namespaces.write('resolv.conf', text)
-    this.#resolverText = text
-    const resolvers = (text.match(/(?<=^nameserver\s+)\S+/gm) ?? [loopback]).map(host => ({ host, port: dnsPort }))
-    // A door would keep the program from listening on that port at all addresses.
-    const isPossible = ({ host, port }: Address): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
-    const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
-    for (const { host, port } of [...this.#databases, ...resolvers, ...(this.#job.members?.addresses() ?? [])].filter(
-      isPossible
-    ))
-      wanted.set(`tcp ${host} ${port}`, async () => {
-        const server = Object.assign(await this.#namespaces.listen(host, port), { maxConnections: socketsPerDoorMax })
-        return relay(server, () => Promise.resolve(connect(port, host)))
-      })
-    for (const { host, port } of resolvers.filter(isPossible))
-      wanted.set(`udp ${host}`, async () => relayQueries(await this.#namespaces.bind(host, port), host))
-    for (const [key, door] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) door.close()
-    for (const [key, make] of wanted) {
-      // If the program itself has taken the address, the next round tries again.
-      const door = this.#open.has(key) ? undefined : await make().catch(() => undefined)
-      if (door !== undefined) this.#open.set(key, door)
-    }
-    if (this.#isClosed) this.close()
-    else this.#later()
-  }
-
-  #later(): void {
-    this.#timer = setTimeout(
-      () => void this.#update().catch(() => this.#isClosed || this.#later()),
-      doorsEveryMs
-    ).unref()
-  }
-}
-
-function isLoopback(host: string): boolean {
-  return isIP(host) !== 0 && (host.startsWith('127.') || host === '::1')
-}
-
-/** Passes each connection of a server on to a connection of `reach`. */
-function relay(server: Server, reach: () => Promise<Socket>): Server {
-  // An error of a listening server concerns only one connection.
-  server.on('error', () => undefined)
-  return server.on('connection', caller => {
-    Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
-    void reach().then(
-      target => {
-        Object.assign(target, { allowHalfOpen: true }).on('error', () => caller.resetAndDestroy())
-        if (caller.destroyed) return void target.destroy()
-        caller.on('error', () => target.destroy())
-        caller.setNoDelay().pipe(target.setNoDelay()).pipe(caller)
-      },
-      () => caller.destroy()
-    )
-  })
-}
-
-/** Passes each DNS query on to a resolver of the machine, and its answer back. */
-function relayQueries(door: UdpSocket, host: string): UdpSocket {
-  const pending = new Set<() => void>()
-  door.on('error', () => undefined).once('close', () => pending.forEach(end => end()))
-  return door.on('message', (query, from) => {
-    if (pending.size >= socketsPerDoorMax) return
-    const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
-    const end = (): void => {
-      clearTimeout(timer)
-      if (pending.delete(end)) socket.close()
-    }
-    const timer = setTimeout(end, dnsAnswerMs)
-    pending.add(end)
-    socket.on('error', end).once('message', answer => door.send(answer, from.port, from.address, end))
-    socket.once('connect', () => socket.send(query)).connect(dnsPort, host)
-  })
 }

@@ -3,21 +3,20 @@
 // A process starts when those that it names in `after` are ready, and stops before them. Processes that do not depend on each other start
 // and stop at the same time. If one ends, the others keep running, and the next `start` brings only that one back.
 //
-// A process without a check counts as ready at once, although it may still be starting. Many compose files have such a database, and rely on
-// Docker to restart the server until it can connect. So a process that ends early gets further tries while such a process is young.
+// A process that ends before it is ready gets further tries while another one may still be starting. In an upgrade, only an unchanged
+// process gets them (process-start.ts).
 
 import { randomBytes } from 'node:crypto'
 import { once as onceEmitted } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   defined,
+  hasContainers,
   InstarError,
   invariant,
   listensAt,
   mainEndpoint,
-  mayBeWorker,
   processesOf,
-  raiseWords,
   readyCheckMs,
   readyMsDefault,
   rehearsalCommandOf,
@@ -27,10 +26,10 @@ import {
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import { assertFree, type BoundEndpoint } from './ports.js'
-import { launch, mentionsFullDisk, nameOf, reportFailure, type ProgramJob } from './program-commands.js'
+import { launch, nameOf, reportFailure, type ProgramJob } from './program-commands.js'
 import { openNetwork, type ProgramNetwork } from './program-network.js'
-import { subjectOf } from './program-watchdog.js'
-import { checkReady, untilReady, type ReadyCheck, type Unready } from './readiness.js'
+import { awaitReady, impliedDependenciesOf, isDone, subjectOfJob, untilListening } from './process-start.js'
+import { checkReady, type ReadyCheck, type Unready } from './readiness.js'
 
 /** One run of a process that has become ready. */
 export interface ReadyProcess {
@@ -41,6 +40,8 @@ export interface ReadyProcess {
   readonly over: AbortSignal
   /** Says how the process has ended, in a sentence without a full stop. */
   readonly ended: Promise<string>
+  /** Whether the process is in its first start after an upgrade, and has given no sign of being ready. */
+  readonly isFirstStart: () => boolean
   /** Stops this process alone. It then counts as crashed, with this cause. */
   readonly fail: (cause: string) => void
 }
@@ -50,8 +51,6 @@ interface Run extends ReadyProcess {
   readonly stop: () => Promise<ProcessExit>
   /** Whether the last `ready` check has failed. */
   isUnready: boolean
-  /** Until this time of `performance.now()`, the process may still be starting. It is 0 if the process has passed a check. */
-  readonly unsureUntilMs: number
 }
 
 /** The name of a check of a program. Only `ready` exists for each process. */
@@ -60,15 +59,18 @@ export type CheckName = 'ready' | 'caughtUp' | 'settled'
 /** Usual checks, such as `pg_isready`, wait three seconds for an answer. */
 const imageCheckGivesUpMs = 2500
 const nextTryMs = 1000
-const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
 
 /** Starts, checks and stops the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
 export class ProgramProcesses {
   readonly endpoints: readonly BoundEndpoint[]
   readonly network: ProgramNetwork | undefined
+  /** The longest time for which the peer has waited for a process beyond its checks. */
+  portWaitMs = 0
+  /** Until this time of `performance.now()`, each process may still be starting. */
+  readonly #unsureUntilMs = new Map<string, number>()
   readonly #all: readonly ProcessPlan[]
   readonly #runs = new Map<string, Run>()
-  /** The processes that have run once. */
+  /** The processes that have done their work. */
   readonly #done = new Set<string>()
   /** All processes together must stay within the operator's limits. */
   readonly #group = randomBytes(16).toString('hex')
@@ -94,7 +96,7 @@ export class ProgramProcesses {
 
   /** The name of a young process without a check, which may still be starting. */
   get unsure(): string | undefined {
-    return this.#ordered().find(each => performance.now() < each.unsureUntilMs)?.job.process.name
+    return this.#all.find(each => this.#isUnsure(each))?.name
   }
 
   /**
@@ -105,16 +107,42 @@ export class ProgramProcesses {
    */
   async start(job: ProgramJob, onReady?: (process: ReadyProcess) => void, wanted = this.#all): Promise<void> {
     const starts = new Map<string, Promise<void>>()
+    const turns = new Map(wanted.map(({ name }) => [name, Promise.withResolvers<undefined>()]))
     for (const process of wanted) {
-      const before = Promise.all(process.after.map(async name => starts.get(name)))
-      starts.set(
-        process.name,
-        before.then(() => this.#start({ ...job, process }, onReady))
-      )
+      const own = { ...job, process }
+      const endTurn = (): void => turns.get(process.name)?.resolve(undefined)
+      if (!this.#runs.has(process.name) && !this.#done.has(process.name)) this.#setUnsure(process)
+      const implied = impliedDependenciesOf(own).map(async name => turns.get(name)?.promise)
+      const before = Promise.all([...process.after.map(async name => starts.get(name)), ...implied])
+      starts.set(process.name, before.then(() => this.#start(own, endTurn, onReady)).finally(endTurn))
     }
     // One failure does not interrupt the other starts, because a database may be creating its files.
     await Promise.allSettled(starts.values())
     await Promise.all(starts.values())
+    if (job.isUpgrade) await this.assertAllRun(process => job.history?.isUnchanged(process) !== true)
+    if (wanted === this.#all) await this.remember()
+  }
+
+  /** A process can end while a later one starts. @throws InstarError HostFailed */
+  async assertAllRun(isMeant = (_: ProcessPlan) => true): Promise<void> {
+    const lost = this.#ordered().find(each => each.over.aborted && isMeant(each.job.process))
+    if (lost === undefined) return
+    throw new InstarError('HostFailed', `The program could not start, because ${await lost.ended}.`, {
+      detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(lost.job) }) }
+    })
+  }
+
+  /** Notes which processes listen, so that later starts wait for them. Never rejects. */
+  async remember(): Promise<void> {
+    const job = this.#ordered()[0]?.job
+    if (job === undefined || (this.#all.length === 1 && !hasContainers(job.program))) return
+    const all = new Map<ProcessPlan, boolean>()
+    for (const process of this.#all) {
+      const { endpoints = [], command } = this.#runs.get(process.name) ?? {}
+      // Linux hides the ports while too many files are open.
+      all.set(process, endpoints.length > 0 || ((await command?.ports().catch(() => []))?.length ?? 0) > 0)
+    }
+    job.history?.note(job, all)
   }
 
   /** Stops all processes, and waits until they have exited. Each gets its own `stopMs`. */
@@ -174,7 +202,8 @@ export class ProgramProcesses {
 
   async #check(job: ProgramJob, name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
     const run = this.#runs.get(job.process.name)
-    const unready = await checkReady(this.#checkOf(job, name), timeoutMs, signal)
+    if (this.#done.has(job.process.name)) return undefined
+    const unready = await checkReady(this.#checkOf(job, name, run?.command), timeoutMs, signal)
     if (run !== undefined && name === 'ready' && !signal.aborted && !this.isSuspended)
       run.isUnready = unready !== undefined
     return unready && { ...unready, ...defined({ process: nameOf(job) }) }
@@ -191,7 +220,7 @@ export class ProgramProcesses {
     return this.#all.flatMap(({ name }) => this.#runs.get(name) ?? [])
   }
 
-  async #start(job: ProgramJob, onReady?: (process: ReadyProcess) => void): Promise<void> {
+  async #start(job: ProgramJob, endTurn: () => void, onReady?: (process: ReadyProcess) => void): Promise<void> {
     const { process, program, copyOf } = job
     const last = this.#runs.get(process.name)
     if (last?.over.aborted === false || this.#done.has(process.name)) return
@@ -203,12 +232,13 @@ export class ProgramProcesses {
     const needed = this.#neededBy(process)
     const signal = AbortSignal.any([job.signal, ...needed.map(each => each.over)])
     try {
-      const command = await this.#launchUntilReady(job, words, check, signal)
-      if (process.once === true) return void this.#done.add(process.name)
+      const command = await this.#launchUntilReady({ ...job, signal }, words, endTurn)
+      if (command === undefined) return void this.#done.add(process.name)
       const run = this.#follow(job, command, check)
       this.#runs.set(process.name, run)
       onReady?.(run)
     } catch (thrown) {
+      this.#setUnsure(process, false)
       const lost = job.signal.aborted ? undefined : needed.find(each => each.over.aborted)
       if (lost === undefined) throw thrown
       throw new InstarError('HostFailed', `The ${subjectOfJob(job)} could not start, because ${await lost.ended}.`, {
@@ -217,54 +247,89 @@ export class ProgramProcesses {
     }
   }
 
+  /** Returns undefined if the process has done its work. @param endTurn lets those containers start that only the peer has put later */
   async #launchUntilReady(
     job: ProgramJob,
     words: readonly string[],
-    check: ReadyCheck,
-    signal: AbortSignal
-  ): Promise<RunningCommand> {
-    const { after, once } = job.process
-    // A second run of a failed migration could hide what the first one has left undone.
-    const unsureUntilMs = once === true ? 0 : Math.max(...after.map(name => this.#runs.get(name)?.unsureUntilMs ?? 0))
+    endTurn: () => void
+  ): Promise<RunningCommand | undefined> {
+    const { process, signal } = job
     for (;;) {
       signal.throwIfAborted()
+      const mayRetry = this.#mayRetry(job)
       const command = await launch(job, words, { source: 'program', network: this.network, group: this.#group })
+      const over = new AbortController()
+      // The peer has only guessed the order. So the process or its check may be waiting for a later one.
+      const timer = setTimeout(endTurn, (process.readyMs ?? readyMsDefault) / 2)
+      if (hasContainers(process) && process.ready) void untilListening(command, over.signal).then(endTurn)
       try {
-        await awaitReady({ ...job, signal }, command, check)
-        return command
+        const onSigns = (ms: number): void => void (this.portWaitMs = Math.max(this.portWaitMs, Math.floor(ms)))
+        const outcome = await awaitReady(job, command, this.#checkOf(job, 'ready', command), onSigns)
+        this.#setUnsure(process, outcome === 'unsure')
+        return outcome === 'done' ? undefined : command
       } catch (thrown) {
         const hasEnded = thrown instanceof InstarError && thrown.detail['reason'] === 'programEnded'
-        if (!hasEnded || performance.now() >= unsureUntilMs) throw thrown
+        if (!hasEnded || !mayRetry) throw thrown
+      } finally {
+        clearTimeout(timer)
+        over.abort()
+        endTurn()
       }
       // The next round throws the reason of an abort.
       await delay(nextTryMs, undefined, { signal }).catch(() => undefined)
     }
   }
 
-  #checkOf(job: ProgramJob, name: CheckName): ReadyCheck {
+  /** A second start could hide what a failed migration has left undone. The core restarts a process that has been ready. */
+  #mayRetry({ process, isUpgrade, history }: ProgramJob): boolean {
+    if (process.once || this.#runs.has(process.name) || (isUpgrade && !history?.isUnchanged(process))) return false
+    const mayBeNeeded = (other: ProcessPlan): boolean =>
+      hasContainers(process)
+        ? withDependencies([other], this.#all).every(each => each.name !== process.name)
+        : process.after.includes(other.name)
+    return this.#all.some(other => mayBeNeeded(other) && this.#isUnsure(other))
+  }
+
+  #setUnsure({ name, readyMs = readyMsDefault }: ProcessPlan, isUnsure = true): void {
+    this.#unsureUntilMs.set(name, isUnsure ? performance.now() + readyMs : 0)
+  }
+
+  #isUnsure({ name }: ProcessPlan): boolean {
+    return performance.now() < (this.#unsureUntilMs.get(name) ?? 0)
+  }
+
+  #checkOf(job: ProgramJob, name: CheckName, command?: RunningCommand): ReadyCheck {
     const { process, program } = job
     const { network } = this
+    const inside = hasContainers(process) ? command : undefined
+    const checkMs = Math.max(program.checkMs ?? 0, process.image?.container?.checkMs ?? 0)
     // The path of `caughtUp` or `settled` belongs to the main endpoint, even if another process listens there.
     const endpoints = this.endpoints.flatMap(each => {
       if (listensAt(process, each)) return each
       return name !== 'ready' && each.name === mainEndpoint ? { ...each, ready: undefined } : []
     })
     return {
-      ...{ name, checkMs: program.checkMs, ready: name === 'ready' ? process.ready : program[name] },
+      ...{ name, checkMs, ready: name === 'ready' ? process.ready : program[name] },
       givesUpMs: process.image && imageCheckGivesUpMs,
       endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
-      launch: words => launch(job, words, { source: 'check', network })
+      ports: inside?.ports.bind(inside),
+      launch: words => launch(job, words, { source: 'check', network, inside })
     }
   }
 
-  #follow(job: ProgramJob, command: RunningCommand, { endpoints, ready }: ReadyCheck): Run {
+  #follow(job: ProgramJob, command: RunningCommand, { endpoints }: ReadyCheck): Run {
     const over = new AbortController()
     let cause: string | undefined
     const stop = (): Promise<ProcessExit> => {
       over.abort()
       return command.stop(job.process.stopMs ?? stopMsDefault)
     }
-    const ended = command.exited.then(exit => {
+    const ended = command.exited.then(async exit => {
+      if (!over.signal.aborted && isDone(job, exit)) {
+        this.#done.add(job.process.name)
+        // The program lacks nothing, so this run counts until the program stops.
+        await onceEmitted(over.signal, 'abort')
+      }
       // A rollback stops a frozen process, and `instar why` must then show its output.
       if (!this.#isStopping || run.isUnready) reportFailure(job, 'program', exit)
       over.abort()
@@ -274,51 +339,9 @@ export class ProgramProcesses {
       cause = words
       void stop()
     }
-    const hasCheck = endpoints.length > 0 || Array.isArray(ready)
-    const unsureUntilMs = hasCheck ? 0 : performance.now() + (job.process.readyMs ?? readyMsDefault)
-    const run: Run = { job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false, unsureUntilMs }
+    const mayMigrate = job.isUpgrade === true && hasContainers(job.program) && !job.history?.isUnchanged(job.process)
+    const isFirstStart = (): boolean => mayMigrate && this.#isUnsure(job.process)
+    const run: Run = { isFirstStart, job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false }
     return run
   }
-}
-
-function subjectOfJob(job: ProgramJob): string {
-  return subjectOf({ version: job.version, process: nameOf(job) })
-}
-
-/** Waits until a process passes its check, or has run once. A failure leaves nothing of it behind. */
-async function awaitReady(job: ProgramJob, command: RunningCommand, check: ReadyCheck): Promise<void> {
-  const { program, process, signal } = job
-  const { once = false, readyMs = readyMsDefault } = process
-  const over = new AbortController()
-  const timer = setTimeout(() => over.abort('late'), readyMs)
-  void command.exited.then(() => over.abort('ended'))
-  const waiting = AbortSignal.any([signal, over.signal])
-  const answer = await (once ? untilDone(command, waiting) : untilReady(check, waiting))
-    .finally(() => clearTimeout(timer))
-    .catch(async (thrown: unknown) => {
-      await command.kill()
-      throw thrown
-    })
-  if (answer === undefined) return
-  const exit = await command.kill()
-  signal.throwIfAborted()
-  reportFailure(job, 'program', exit)
-  const how = describeProcessExit(exit)
-  const advice = answer.isSilent && process.isMain && mayBeWorker(program) ? `. ${workerAdvice}` : ''
-  const [what, detail] =
-    over.signal.reason === 'late'
-      ? [
-          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', process.isMain ? '--start-timeout' : 'its `readyMs`')}: ${answer.words}${advice}`,
-          { timeoutMs: readyMs, reason: 'programLate' }
-        ]
-      : [`${once ? 'failed' : 'ended before it was ready'}: ${how}`, { how, reason: 'programEnded' }]
-  throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
-    detail: { ...detail, programFailed: true, ...defined({ process: nameOf(job) }) }
-  })
-}
-
-/** Like `untilReady`, for a process that runs once. @param signal aborts at the latest when the process has ended */
-async function untilDone(command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
-  if (!signal.aborted) await onceEmitted(signal, 'abort')
-  return (await command.kill()).code === 0 ? undefined : { words: 'it was still running', isSilent: false }
 }

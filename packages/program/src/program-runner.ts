@@ -3,7 +3,6 @@ import {
   bundlesOfProgram,
   CallError,
   defined,
-  InstarError,
   invariant,
   isDirect,
   mainEndpoint,
@@ -83,7 +82,7 @@ export class ProgramRunner {
   /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
-  onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process'>, isMissing: () => boolean) => void) | undefined
+  onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
   /** Runs when the leaving release has ended. */
   onLeft: (() => void) | undefined
   readonly #ports: Ports
@@ -177,6 +176,8 @@ export class ProgramRunner {
       this.#folders.set(bundle, await this.place.folderOf(bundle))
     // The running program is not stopped for one that this machine cannot start.
     if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
+    await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
+    await this.running?.processes.remember()
     if (this.running === undefined || job.copyOf !== undefined) return
     const own = [this.running, this.#leaving]
       .flatMap(each => each?.processes.endpoints ?? [])
@@ -220,10 +221,11 @@ export class ProgramRunner {
     }
   }
 
-  /** Prepares the files of a state for the commands of `job`. No program may run. */
-  async enter(job: ProgramJob, space: string): Promise<void> {
+  /** Prepares the files of a state for the commands of `job`. No program may run. @param isLeft if the state only gets its snapshot */
+  async enter(job: ProgramJob, space: string, isLeft = false): Promise<void> {
     await this.occupy({ space }, job.signal)
     await enterVolumes(job, space)
+    if (!isLeft) await job.containers?.enter(job)
     // From here on, all calls to members come from this version.
     if (job.copyOf === undefined) await job.members?.follow(job.version)
     // A rehearsal's copy counts as restored data.
@@ -265,7 +267,7 @@ export class ProgramRunner {
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
     const { volumes } = this.place
-    const job = { ...next, endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints)) }
+    const job = { ...next, isUpgrade, endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints)) }
     const beside: Beside = (this.#beside = { currentSpace: spaces.current })
     volumes?.spare(current.job.program)
     await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
@@ -273,7 +275,7 @@ export class ProgramRunner {
     if (isUpgrade) await withinLimit(job, ({ signal }) => runMigrations(commandOf(job, 'onUpgrade'), signal))
     beside.ready = await this.#launch(job, false)
     volumes?.spare(current.job.program, job.program)
-    await assertAllRun(beside.ready)
+    await beside.ready.processes.assertAllRun()
   }
 
   /** Brings the files and the databases to the state on which the release from `startBeside` will serve. */
@@ -370,7 +372,9 @@ export class ProgramRunner {
     if (isCalled(process)) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
     const named = defined({ process: nameOf(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
-    void process.ended.then(cause => this.onEnded?.({ cause, ...named }, isMissing))
+    void process.ended.then(cause =>
+      this.onEnded?.({ cause, ...named, crash: { isFirstStart: process.isFirstStart() } }, isMissing)
+    )
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
     const check = (): Promise<Unready | undefined> => processes.checkAlone(process)
@@ -430,15 +434,6 @@ export function withPort(plan: HostPlan, program: RunningProgram | undefined): H
 /** Returns the own databases of a job. A rehearsal has none. */
 export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
-}
-
-/** A process can end while a later one starts. @throws InstarError HostFailed */
-async function assertAllRun({ processes }: RunningProgram): Promise<void> {
-  const lost = processes.runs.find(each => each.over.aborted)
-  if (lost === undefined) return
-  throw new InstarError('HostFailed', `The program could not start, because ${await lost.ended}.`, {
-    detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(lost.job) }) }
-  })
 }
 
 /** Runs the `settled` check of a leaving release. A check that cannot run is no reason to wait. */

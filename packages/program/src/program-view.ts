@@ -4,11 +4,10 @@ import { constants } from 'node:os'
 import { join } from 'node:path'
 import { getsDataFolder, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from './files/binding.js'
-import { isDataFolderUnused } from './files/directories.js'
+import { isClosed, isDataFolderUnused } from './files/directories.js'
 import type { FolderVolumes, VolumeMount } from './files/folder-volumes.js'
-import type { ImageRoot, Launcher, Reach } from '@instar/sandbox'
+import { resolveInRoot, userOf, type ImageRoot, type Launcher, type Reach } from '@instar/sandbox'
 import { rootNameOf } from './files/roots.js'
-import { userOf } from './image-user.js'
 
 const previousPath = '/instar/previous'
 
@@ -54,8 +53,8 @@ export async function viewOfProgram(
     return { cwd: release, data, folders, previous, reach: {} }
   }
   const root = rootNameOf(program, place.process)
-  const read = root === undefined ? [{ from: await realpath(release), to: releasePath }] : []
-  read.push(...shown)
+  const files = await realpath(release)
+  const read = [{ from: files, to: releasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
   // During an overlap, the peer copies and moves the data folder while programs run. A write to it could get lost.
@@ -70,23 +69,30 @@ export async function viewOfProgram(
     mounts.push({ from: copy ?? path, to: path })
   }
   const snapshots = [data, ...folders.map(each => each.path)]
-    .map(folder => join(folder, snapshotsName))
+    .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
   const reach = { read, write, hide: snapshots, isRehearsal: copyOf !== undefined }
   const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
   if (root === undefined) return view
+  const { container, uid = 0, gid = 0 } = place.process.image ?? {}
   return inImage(
     view,
-    { ...place.process, words, work },
+    { ...place.process, words, work, files },
     shown.map(each => each.to),
-    { name: root, ...userOf(place.process, await realpath(release)) }
+    { name: root, ...(container ? { uid, gid } : userOf(place.process, files)) }
   )
 }
 
 /** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
 function inImage(
   view: ProgramView,
-  { image, env, words, work }: ProcessPlan & { readonly words: readonly string[]; readonly work: string | undefined },
+  {
+    image,
+    env,
+    words,
+    work,
+    files
+  }: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
   shown: readonly string[],
   root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
 ): ProgramView {
@@ -99,7 +105,8 @@ function inImage(
   const mounts: Array<ImageRoot['mounts'][number]> = Object.entries<(typeof declared)[string]>(wanted).map(
     ([to, { volume, readOnly }]) => {
       const from = volumes.find(each => each.name === volume)?.path
-      return from === undefined ? { to } : { from, to, isReadOnly: readOnly === true }
+      // A published file comes from the bundle, where no process can replace it by a link.
+      return { from: from ?? releasePath + resolveInRoot(files, to), to, isReadOnly: readOnly === true || !from }
     }
   )
   for (const path of [view.previous, work, ...shown]) if (path !== undefined) mounts.push({ from: path, to: path })

@@ -32,6 +32,8 @@ export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   /** The checks of images give up by themselves. So a command that fails only after this time counts as unanswered. */
   readonly givesUpMs?: number | undefined
   readonly endpoints: readonly Checked[]
+  /** Lists the open ports. With it, the peer makes no empty TCP connections, for which MariaDB and sshd ban a caller that is not local. */
+  readonly ports?: (() => Promise<readonly number[]>) | undefined
   /** Starts a command with the program's folder, placeholders and environment. */
   readonly launch: (words: readonly string[]) => Promise<RunningCommand>
 }
@@ -41,6 +43,8 @@ export interface Unready {
   readonly words: string
   /** True if the program gave no answer at all. False if it answered that it is not ready. */
   readonly isSilent: boolean
+  /** The status of an HTTP answer. */
+  readonly status?: number
   /** The process that has failed the check, if the program has several. */
   readonly process?: string | undefined
 }
@@ -82,6 +86,7 @@ function* stepsOf({
   ready,
   endpoints,
   launch,
+  ports,
   givesUpMs = Infinity,
   name = 'ready'
 }: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
@@ -90,7 +95,7 @@ function* stepsOf({
     const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
     for (const path of paths)
       yield signal => (path === 'grpc' ? checkGrpc(endpoint, signal) : checkPath(endpoint, path, signal))
-    if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal)
+    if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal, ports)
   }
   // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
   for (const { ready: words, name: owner } of endpoints)
@@ -116,6 +121,12 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
   return last
 }
 
+/** Whether the main endpoint answers `GET /` with the status 503. */
+export async function isUnavailable({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
+  const main = endpoints.filter(each => each.name === mainEndpoint && each.kind === 'http' && each.ready === undefined)
+  return (await checkReady({ endpoints: main, ready: '/', launch }, 1000, signal))?.status === 503
+}
+
 async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {
   const { host, port } = endpoint.inside ?? endpoint
   const what = `GET ${path} on ${portWords(endpoint)}`
@@ -127,7 +138,9 @@ async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): 
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
     request.setTimeout(readyCheckMs, () => request.destroy())
-    return statusCode < 300 ? undefined : { words: `${what} gave the status ${statusCode}`, isSilent: false }
+    return statusCode < 300
+      ? undefined
+      : { words: `${what} gave the status ${statusCode}`, isSilent: false, status: statusCode }
   } catch (thrown) {
     return silence(`${what} gave no answer`, thrown)
   }
@@ -144,8 +157,13 @@ async function checkGrpc(endpoint: Checked, signal: AbortSignal): Promise<Unread
   }
 }
 
-async function checkPort(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkPort(
+  endpoint: Checked,
+  signal: AbortSignal,
+  ports: ReadyCheck['ports']
+): Promise<Unready | undefined> {
   try {
+    if (endpoint.kind !== 'http' && (await ports?.())?.includes(portInside(endpoint))) return undefined
     const socket = await connectTo(endpoint, signal)
     socket.destroy()
     return undefined

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import {
   closing,
   defined,
+  grantsOf,
   InstarError,
   invariant,
   messageOf,
@@ -115,6 +116,9 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
   // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
   await assertNetworkPossible(jobOf(init, init.plan.object))
+  const { place, running } = init.runner
+  await place.containers?.prepare(programsOfPlan(init.plan), place.folderOf)
+  await running?.processes.remember()
   const begunMs = performance.now()
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
   const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
@@ -276,6 +280,10 @@ async function upgradeUnlessInconclusive(
     const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init)
     if (skipped !== undefined) return { skipped }
     const failure = await failureOfRunning(init)
+    // If the running release starts without its grants, only a new grant can explain the failure.
+    const spared = failure === undefined ? grantsOf(init.serving.plan.object.program) : []
+    if (grantsOf(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
+      return { skipped: "the new version does not start without the machine's network or devices" }
     if (failure !== undefined)
       return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
     // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
@@ -294,10 +302,11 @@ async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Ou
       await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
       const { pauseMs, stagesMs } = clock.timings()
       const replay = await replayOn(init, runner, replayed)
+      const portWaitMs = runner.started?.processes.portWaitMs || undefined
       // The real switch begins with a stop, which this one stands in for.
       const stoppingMs = performance.now()
       await runner.stop()
-      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay }
+      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs }
     } finally {
       await runner.stop()
     }
@@ -305,13 +314,13 @@ async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Ou
   init.onProgress({ stage: 'rehearsing' })
   const before = await sizeOfFolder(stateDirectory)
   await runner.occupy({ space: serving.meta.spaces.object }, signal)
-  const { pauseMs, stagesMs, replay } = await run(plan, serving.meta, baselines)
+  const { pauseMs, stagesMs, replay, portWaitMs } = await run(plan, serving.meta, baselines)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
     bytesAfter: await sizeOfData(stateDirectory),
     diskBytes: (await sizeOfFolder(stateDirectory)) - before
   }
-  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay }) }
+  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay, portWaitMs }) }
   if (back === undefined) return outcome
   const timings = await run(back).catch((error: unknown) => Promise.reject(rollbackTestFailed(error, back)))
   const old = directoryOf(stateDirectory, serving.meta.spaces.object)

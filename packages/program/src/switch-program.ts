@@ -67,9 +67,10 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
     const migrations = commandsOf(init, change.step)
     await runner.stop()
     // A member of a cluster has no snapshot.
+    if (change.made === undefined && change.step?.program?.setsOwners) await next.containers?.setOwners(next)
     if (change.made === undefined) await runner.migrate(next, space, migrations)
     else await convert(init, change, record.meta, migrations)
-    await runner.start(next, space)
+    await runner.start({ ...next, isUpgrade: init.plan.rollBack === undefined }, space)
   })
   return finish(init, record)
 }

@@ -229,12 +229,14 @@ export function snapshotAndMigrate(
   migrations: readonly Migration[]
 ): Promise<void> {
   return withinLimit(newer, async job => {
-    await runner.enter(job, from)
+    await runner.enter(job, from, true)
     await databasesOf(job)?.leave(from, isReverse)
     await takeSnapshot(job.stateDirectory, { from, to }, job.signal)
     await enterVolumes(job, to)
     await databasesOf(job)?.enter(to)
     if (job.parts !== undefined) await recordParts(job.parts, from)
+    await job.containers?.enter(job)
+    if (job.program.setsOwners && !isReverse) await job.containers?.setOwners(job)
     await runMigrations(migrations, job.signal)
   })
 }

@@ -27,6 +27,7 @@ import {
 import {
   assertReplaceable,
   bindingFileOf,
+  ContainerFiles,
   emptyAdoptedFolder,
   fillDataFolder,
   findBinding,
@@ -104,6 +105,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     await assertKnownFormat(unpacked.root, init.file)
     const index = await indexOf(unpacked, init.file)
     await assertSamePeer(paths, index, init.file)
+    await new ContainerFiles(paths).open()
     await assertReplaceable(paths.state, index.dataFolder)
     for (const each of index.volumes ?? []) await assertReplaceable(directoryOf(paths, each), each)
     await settleQueuedCalls(unpacked, index, init)
@@ -220,6 +222,8 @@ const replaced = [
   'databases',
   'serviceConfig',
   'ports',
+  'processes',
+  'owners',
   'memberAddresses',
   'config',
   'sandboxed',

@@ -22,6 +22,8 @@ import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk
 import { copyDatabase } from '@instar/disk/level'
 import type { Driver } from '@instar/driver'
 import {
+  type ContainerFiles,
+  moveOwnersToList,
   type FolderVolumes,
   type ProgramDriver,
   beginStateBackup,
@@ -65,6 +67,7 @@ export interface CopyPeerInit {
   readonly driver: Pick<Driver, 'whileClosed'>
   readonly programs: Pick<ProgramDriver, 'backUpDatabases'>
   readonly volumes: Pick<FolderVolumes, 'roots'>
+  readonly containers: Pick<ContainerFiles, 'mayExist'>
 }
 
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
@@ -96,6 +99,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
         'sandboxed',
         'serviceConfig',
         'ports',
+        'processes',
         'memberAddresses',
         'release',
         'history'
@@ -110,6 +114,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
         ...defined({ dataFolder, volumes, databases, coverage })
       }
     })
+    if (init.containers.mayExist) await moveOwnersToList(to)
     // Documents and code may be newer than the journal, but never older.
     await copyStore(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)

@@ -162,13 +162,13 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       wasKilled: wasKilled(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap } = result.report
+  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap }) }
+    rehearsed: { ...rehearsed, ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs }) }
   }
 }
 

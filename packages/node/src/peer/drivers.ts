@@ -5,9 +5,11 @@ import type { Driver } from '@instar/driver'
 import { ReadSample } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
+  ContainerFiles,
   DatabaseWatch,
   FolderVolumes,
   Ports,
+  ProcessHistory,
   ProgramDriver,
   ProgramRunner,
   Watchdog,
@@ -39,13 +41,14 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   })
   const ports = new Ports(paths.ports)
   const volumes = new FolderVolumes({ ...paths, keys }, () => serviceConfig.values)
+  const containers = new ContainerFiles(paths)
   const databaseWatch = new DatabaseWatch(() => serviceConfig.values)
   /** The last lines of the program or migration that failed last. */
   const failed: { output?: ProgramOutput } = {}
   const runner = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
-      ...{ parts: paths, databaseWatch, members },
+      ...{ parts: paths, databaseWatch, members, containers, history: new ProcessHistory(paths.processes) },
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,
@@ -63,7 +66,7 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
     }
   })
   const driver = chooseDriver(shared.host, programs)
-  return { launcher, watchdog, ports, volumes, databaseWatch, failed, runner, sample, programs, driver }
+  return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, sample, programs, driver }
 }
 
 function chooseDriver(classes: Driver, programs: Driver): Driver {

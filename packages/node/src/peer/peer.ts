@@ -172,7 +172,7 @@ export class Peer {
       ...serviceConfig.endpointBindings().flatMap(({ name, isPublic }) => (isPublic ? `${name}=public:…` : []))
     ].map(
       name =>
-        `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
+        `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1, or a private address in a container). Make sure that it asks local callers for a password.`
     )
     const keys =
       'With selfUpdate and --online-keys, the authors can publish code that reads these keys. Update this peer by hand instead: --set selfUpdate=false.'
@@ -193,6 +193,7 @@ export class Peer {
     await endOrphans(paths.hosts, isHostCommand, log)
     await parts.ports.start()
     await parts.launcher.endLeftOvers()
+    await parts.containers.open()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })

@@ -8,6 +8,8 @@ import {
   dataFolderProblem,
   findStamp,
   identityOf,
+  ContainerFiles,
+  isClosed,
   isStampCurrent,
   writeStamp
 } from '@instar/program'
@@ -94,7 +96,7 @@ export class DataWatch {
     this.#closeFolder()
     if (problem !== undefined) return onProblem(problem)
     const folder = dataFolderOf(stateDirectory)
-    if (existsSync(folder)) this.#descriptor = noLinks.on(folder, pinned => openSync(pinned, 'r'))
+    if (existsSync(folder) && !isClosed(folder)) this.#descriptor = noLinks.on(folder, pinned => openSync(pinned, 'r'))
     if (now() >= this.#stampDueMs || !isStampCurrent(stateDirectory)) await this.#stamp('running')
   }
 
@@ -144,6 +146,7 @@ export async function acceptDataFolder(
   if (!existsSync(state)) throw new InstarError('BadInput', `${root} holds no peer with a state: name one with --data.`)
   assertNotRootIn(root, identityKey)
   assertNotMixed(state)
+  await new ContainerFiles(dataPaths(root)).open()
   const folder = dataFolderOf(state)
   if (dataFolderProblem(state) === undefined)
     throw new InstarError('BadInput', `The peer in ${root} uses its data as it is already: there is nothing to accept.`)

@@ -42,5 +42,6 @@ export const programTestFields = {
 /** Whether a rehearsal lets the releases overlap. */
 export const overlapFields = {
   overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
+  portWaitMs: z.number().optional().describe('The part of the pause that waits for services without a check.'),
   whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.')
 }

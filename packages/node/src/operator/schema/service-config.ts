@@ -1,7 +1,10 @@
+import { grantPattern } from '@instar/core'
 import * as z from 'zod'
 
-/** The name of a configuration value. With a prefix, the value binds a volume or an endpoint of a program. */
-export const configNamePattern = /^(?:(?:folder|database|endpoint|port)\.)?[A-Za-z]\w{0,63}$/
+/** The name of a configuration value. With a prefix, the value binds a volume or an endpoint of a program, or grants a request. */
+export const configNamePattern = new RegExp(
+  String.raw`^(?:(?:folder|database|endpoint|port)\.)?[A-Za-z]\w{0,63}$|${grantPattern.source}`
+)
 /** The maximum length of a configuration value, large enough for a certificate chain. */
 export const configCharactersMax = 64 * 1024
 

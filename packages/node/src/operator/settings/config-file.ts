@@ -47,6 +47,9 @@ export class ConfigFile {
         `${unknown} is not set at this peer: \`instar service config\` shows the names.`
       )
     bindingsIn(set)
+    const grant = Object.keys(set).find(name => name.startsWith('grant.') && set[name] !== 'yes')
+    if (grant !== undefined)
+      throw new InstarError('BadInput', `${grant} can only be yes: to withdraw it, use --remove.`)
     for (const [name, value] of Object.entries(set))
       if (name.startsWith('database.') && toDatabaseBinding(value) === undefined)
         throw new InstarError(

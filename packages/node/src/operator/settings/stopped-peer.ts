@@ -1,7 +1,8 @@
-import { InstarError, maybeParseJson } from '@instar/core'
-import { dataPaths, isThere } from '@instar/disk'
+import { mkdir } from 'node:fs/promises'
+import { grantPattern, InstarError, maybeParseJson } from '@instar/core'
+import { dataPaths, isThere, realPathOf } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
-import { adoptDirectory, boundFolders, FolderVolumes } from '@instar/program'
+import { adoptDirectory, boundFolders, ContainerFiles, FolderVolumes, isShifted } from '@instar/program'
 import { textOf } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
@@ -38,14 +39,14 @@ export async function configBeforeStart(dataDirectory: string, change?: ConfigCh
 }
 
 /**
- * Gives the folders of an existing service to a peer that has no state yet: one as its data, and the others as volumes.
+ * Gives the folders of an existing service to a peer that has no state yet: one as its data, if there is one, and the others as volumes.
  *
  * @param how.volumes absolute folders, by the names of their volumes
  * @throws InstarError BadInput, BadConfig, DiskFull, AccessDenied
  */
 export async function adoptFolders(
   dataDirectory: string,
-  data: string,
+  data: string | undefined,
   how: { readonly version: number; readonly copies: boolean; readonly volumes: Readonly<Record<string, string>> }
 ): Promise<void> {
   const paths = dataPaths(dataDirectory)
@@ -54,7 +55,12 @@ export async function adoptFolders(
   const values = file.after({ set: Object.fromEntries(named) })
   const present = new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values)
   present.assertBindable(values)
-  await adoptDirectory(data, paths.state, { ...how, volumes: new FolderVolumes(paths, () => values).boundFolders() })
+  const hasOwners = [data ?? [], Object.values(how.volumes)].flat().map(realPathOf).some(isShifted)
+  if (hasOwners || data === undefined)
+    await mkdir(hasOwners ? paths.images : paths.root, { recursive: true, mode: 0o700 })
+  await new ContainerFiles(paths).open()
+  if (data !== undefined)
+    await adoptDirectory(data, paths.state, { ...how, volumes: new FolderVolumes(paths, () => values).boundFolders() })
   // Only now can an overlap with the data folder show.
   present.assertBindable(values)
   if (named.length > 0) await file.write(values)
@@ -71,7 +77,7 @@ export async function writableFolders(dataDirectory: string): Promise<string[]> 
 export async function grantedPaths(
   dataDirectory: string,
   settings: readonly string[] = []
-): Promise<Record<'read' | 'write', readonly string[]>> {
+): Promise<Record<'read' | 'write' | 'devices', readonly string[]>> {
   const stored = maybeParseJson(await textOf(dataPaths(dataDirectory).config)) as StoredConfig | undefined
   const { read, write } = stored?.sandbox || {}
   const { sandbox } = withSettings(
@@ -79,5 +85,12 @@ export async function grantedPaths(
     settings.filter(each => /^sandbox[.=]/.test(each))
   )
   const granted = sandbox || {}
-  return { read: granted.read ?? [], write: granted.write ?? [] }
+  const requests = (await ConfigFile.open(dataPaths(dataDirectory).serviceConfig))
+    .names()
+    .flatMap(name => grantPattern.exec(name)?.[2] ?? [])
+  return {
+    read: granted.read ?? [],
+    write: granted.write ?? [],
+    devices: requests.filter(each => each.startsWith('/'))
+  }
 }
