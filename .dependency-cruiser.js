@@ -44,6 +44,7 @@ const arrows = {
     'check',
     'bundler',
     'images',
+    'sandbox',
     'program',
     'node',
     'client',

@@ -101,6 +101,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       subcommands: [
         async () => (await import('./commands/config.js')).addServiceConfig,
         async () => (await import('./commands/service.js')).addServiceCommands,
+        async () => (await import('./commands/service-shift-ids.js')).addServiceShiftIds,
         async () => (await import('./commands/token.js')).addTokenCommands
       ]
     },

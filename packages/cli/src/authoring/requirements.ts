@@ -2,6 +2,8 @@ import {
   canRun,
   classesAt,
   endpointsOf,
+  grantWords,
+  hasContainers,
   platformsOf,
   requiredConfigOf,
   sizeWords,
@@ -27,11 +29,16 @@ function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   // In a private network, the author's ports count only inside.
   const isPrivate = program?.image !== undefined || program?.privateNetwork === true
   return [
-    ...[...config, ...requiredConfigOf(program)].map(name => `the value ${name} (instar service config --set ${name})`),
+    ...[...config, ...requiredConfigOf(program)].map(name =>
+      grantWords(name) === undefined
+        ? `the value ${name} (instar service config --set ${name})`
+        : `a grant that ${grantWords(name)} (instar service config --set ${name}=yes)`
+    ),
     ...endpointsOf(program ?? {}).map(({ port }) =>
       port === undefined || isPrivate ? undefined : `the free port ${port}`
     ),
     program && 'permission to run programs (--allow-programs)',
+    hasContainers(program) ? 'crun and subordinate ids' : undefined,
     platforms.includes('any') ? undefined : `the platform ${platforms.join(' or ')}`,
     node && `Node ${node}`,
     diskBytes === undefined ? undefined : `${sizeWords(diskBytes)} of free disk space`,

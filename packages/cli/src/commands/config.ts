@@ -14,8 +14,8 @@ interface Options extends PeerOptions, WriteOptions {
   readonly remove?: string[]
 }
 
-/** A binding of a folder or an endpoint is no secret, so it may stand on the command line. */
-const inlinePattern = /^((?:folder|endpoint|port)\.\w+)=(.+)$/s
+/** A grant, or a binding of a folder or an endpoint, is no secret, so it may stand on the command line. */
+const inlinePattern = /^((?:folder|endpoint|port|grant)\.[^=]+)=(.+)$/s
 
 export function addServiceConfig(service: Command): void {
   const command = service
@@ -26,7 +26,7 @@ export function addServiceConfig(service: Command): void {
     )
     .option(
       '--set <name>',
-      'set this value from a hidden prompt, standard input or --file, without a final line break; bind a folder or an endpoint with name=value',
+      'set this value from a hidden prompt, standard input or --file, without a final line break; bind a folder or an endpoint, or grant a request, with name=value',
       onlyOnce
     )
     .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
@@ -38,6 +38,7 @@ export function addServiceConfig(service: Command): void {
       'instar service config --set SMTP_URL',
       'instar service config --set TLS_KEY --file ./key.pem',
       'instar service config --set endpoint.s3=0.0.0.0:8333',
+      'instar service config --set grant.web.network=yes',
       'instar service config --file ./production.env',
       'instar service config --remove SMTP_URL'
     )

@@ -127,7 +127,10 @@ function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules
   const declared = modules.flatMap(({ module }) => foldersOf(module.builtProgram?.program))
   const name = Object.keys(adopt?.volumes ?? {}).find(each => !declared.includes(each))
   if (name !== undefined)
-    throw new InstarError('BadInput', `The program has no volume ${name}: declare it, as in --volume ${name}:kept.`)
+    throw new InstarError(
+      'BadInput',
+      `The program has no volume ${name}: ${declared.length > 0 ? `choose from ${declared.join(', ')}, or ` : ''}declare it, as in --volume ${name}:kept.`
+    )
 }
 
 /** The adoption checks its folders too, but only after the passphrase and the build. */
@@ -135,6 +138,14 @@ async function assertAdoptedExist({ adopt }: Options, io: Io): Promise<void> {
   for (const folder of foldersIn(adopt))
     if (!(await isThere(resolve(io.cwd, folder))))
       throw new InstarError('BadInput', `The folder ${folder} does not exist: create it, or correct --adopt.`)
+}
+
+async function assertOwnersFit({ adopt, install }: Options, io: Io): Promise<void> {
+  const { assertShifted } = await import('../install/users.js')
+  assertShifted(
+    foldersIn(adopt).map(each => dataPaths(resolve(io.cwd, each)).root),
+    install === true
+  )
 }
 
 function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
@@ -163,6 +174,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
   }
   assertKeysOutsideData(options, io)
   await assertAdoptedExist(options, io)
+  if (kind === 'image' || kind === 'compose') await assertOwnersFit(options, io)
   const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
   const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
@@ -189,7 +201,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     .catch(async (thrown: unknown) => {
       // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
       if (options.adopt !== undefined)
-        for (const name of ['state', 'stateBinding', 'serviceConfig'] as const)
+        for (const name of ['state', 'stateBinding', 'serviceConfig', 'images'] as const)
           await rm(dataPaths(directory)[name], { recursive: true, force: true })
       throw thrown
     })

@@ -5,6 +5,7 @@ import {
   classesAt,
   durationWords,
   errorCodeOf,
+  grantWords,
   hasService,
   InstarError,
   messageOf,
@@ -112,7 +113,9 @@ async function askForValues(
   const values: Record<string, string> = {}
   for (const name of names) {
     const form = name.startsWith('database.') ? ' (such as own:postgresql://user:password@host/name)' : ''
-    const value = await io.askSecret(`${name}${form}: `).catch(unlessCode('Stopped'))
+    const allowed = grantWords(name)
+    if (allowed !== undefined) await confirm(`${name} ${allowed}. Grant it?`, {}, io, waits)
+    const value = allowed ? 'yes' : await io.askSecret(`${name}${form}: `).catch(unlessCode('Stopped'))
     if (!value) throw new InstarError('BadInput', waits)
     values[name] = value
   }

@@ -9,6 +9,8 @@ import { EOL } from 'node:os'
 import { dirname } from 'node:path'
 import { InstarError, unlessCode } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
+import { isShifted, shiftOwners } from '@instar/program'
+import { missingPackages } from '@instar/sandbox'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import { writeAtomically } from '../files.js'
@@ -27,6 +29,7 @@ import { adoptedInPlace, maybeAdopt, type AdoptOptions } from '../options/progra
 import { awaitService } from './await-service.js'
 import { assertMayInstall, findInstallation, findUser, prepareCopy, runTool, serverFolder } from './machine.js'
 import { unitLines } from './unit.js'
+import { addIds, assertShifted, createUser, idMapsOf, standardUser, systemFolders } from './users.js'
 
 interface InstallInit {
   readonly peer: StartOptions
@@ -43,10 +46,7 @@ interface Step {
   readonly run: () => Promise<unknown>
 }
 
-const standardUser = 'instar'
 const link = '/usr/local/bin/instar'
-/** These folders must keep their owners. */
-const systemFolders = /^\/(|boot|dev|etc|home|opt|proc|root|run|sys|tmp|usr(\/[^/]+)?|var(\/(cache|lib|log|spool))?)$/
 const stopMsMax = 10 * 60_000
 
 /** Checks that this machine can take a peer in this directory. @throws InstarError BadInput, AccessDenied */
@@ -85,6 +85,8 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
     io.line(`- ${text}`)
     await run()
   }
+  const missing = missingPackages().join(' ')
+  if (missing !== '') io.line(`Note: to run images, this machine also needs \`sudo apt install ${missing}\`.`)
   await awaitService({ data, timeout: options.timeout }, io, async () => {
     await runTool('systemctl', 'stop', unitName)
     await start({ dataDirectory: data, allowPrograms: true })
@@ -117,19 +119,16 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   // A peer that has run keeps its data when the command is repeated.
   const isNew = !existsSync(dataPaths(data).journal)
   const adopted = isNew ? adoptedInPlace(options, io) : []
-  const shared = adopted.find(each => systemFolders.test(each))
-  if (shared !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `--install would give all of ${shared} to the user ${user}: name only the service's own folder with --adopt.`
-    )
+  await assertMayGive(adopted, user)
   const words = keyWords ?? findInstalledPeer()?.words ?? []
-  const unit = () =>
-    asOwner(async () => {
+  const unit = async () => {
+    const ids = await idMapsOf(user)
+    return asOwner(async () => {
       const writable = [...new Set([...(await node.writableFolders(data)), ...adopted])]
       const granted = await node.grantedPaths(data, peer.settings)
-      return unitLines({ instar: command, user, data, words, writable, granted })
+      return unitLines({ instar: command, user, data, words, writable, granted, ids })
     })
+  }
   const start = (given: StartOptions) =>
     startUnit(
       { ...given, dataDirectory: data },
@@ -143,6 +142,7 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   let replaceInstar: (() => Promise<void>) | undefined
   const hasUser = owner !== undefined || (await findUser(user)) !== undefined
   add(!hasUser, `create the user ${user}`, () => createUser(user, data))
+  add((await idMapsOf(user)) === undefined, `give subordinate ids to ${user}, for containers`, () => addIds(user))
   add(copyFrom !== undefined, `copy Instar to ${serverFolder}`, async () => {
     replaceInstar = await prepareCopy(copyFrom ?? '')
   })
@@ -152,9 +152,7 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   add(adopts && isNew, 'adopt the data', () => asOwner(() => maybeAdopt(options, data, io)))
   add(adopts && !isNew, "keep the peer's data, and adopt nothing", () => Promise.resolve())
   const given = [...(owner === undefined ? [data] : []), ...adopted]
-  add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () =>
-    runTool('chown', '-R', `${user}:`, ...given)
-  )
+  add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => giveFolders(given, data, user))
   add(set !== undefined, `store the values ${Object.keys(set ?? {}).join(', ')}`, () =>
     asOwner(() => node.configBeforeStart(data, { set }))
   )
@@ -174,9 +172,27 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   return { steps, unit, start }
 }
 
-function createUser(name: string, home: string): Promise<string> {
-  const options = ['--system', '--user-group', '--no-create-home', '--shell', '/usr/sbin/nologin']
-  return runTool('useradd', ...options, '--home-dir', home, name)
+async function assertMayGive(adopted: readonly string[], user: string): Promise<void> {
+  const shared = adopted.find(each => systemFolders.test(each))
+  if (shared !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `--install would give all of ${shared} to the user ${user}: name only the service's own folder with --adopt.`
+    )
+  // A peer that joins does not know its service yet. An owner without an account is a sign of Docker's files.
+  for (const folder of adopted.filter(existsSync))
+    if ((await findUser(statSync(folder).uid)) === undefined) assertShifted(adopted.filter(existsSync), true)
+}
+
+/** The owners in the files of containers must stay. */
+async function giveFolders(folders: readonly string[], data: string, user: string): Promise<void> {
+  for (const folder of folders) {
+    const hasOwners = folder === data ? existsSync(dataPaths(data).images) : isShifted(folder)
+    // Under root, the containers of a peer have had the machine's own ids.
+    const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await idMapsOf(user))
+    if (ids) await shiftOwners([folder], 'in', ids)
+    await runTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
+  }
 }
 
 async function createDirectory(data: string): Promise<void> {

@@ -1,5 +1,8 @@
 // Writes the systemd unit of a peer.
 
+import { readdirSync } from 'node:fs'
+import { idMapLines, preparedNamespace, type IdMap } from '@instar/sandbox'
+import { isFolder } from '../files.js'
 import { unitHead } from '../options/installed-peer.js'
 
 interface UnitInit {
@@ -12,7 +15,9 @@ interface UnitInit {
   /** The data directory, and the folders that the operator has named. */
   readonly writable: readonly string[]
   /** The paths that the operator has granted to the service. */
-  readonly granted: Readonly<Record<'read' | 'write', readonly string[]>>
+  readonly granted: Readonly<Record<'read' | 'write' | 'devices', readonly string[]>>
+  /** The ids of the user's containers. */
+  readonly ids?: readonly [IdMap, IdMap] | undefined
 }
 
 /**
@@ -26,6 +31,7 @@ const restrictions = [
   'AmbientCapabilities=CAP_NET_BIND_SERVICE',
   'DevicePolicy=closed',
   'DeviceAllow=/dev/net/tun rw',
+  'DeviceAllow=char-pts rw',
   'LockPersonality=yes',
   'PrivateMounts=yes',
   'ProtectClock=yes',
@@ -38,7 +44,11 @@ const restrictions = [
   'ProtectSystem=strict'
 ]
 
-export function unitLines({ instar, user, data, words, writable, granted: { read, write } }: UnitInit): string[] {
+export function unitLines({ instar, user, data, words, writable, granted, ids }: UnitInit): string[] {
+  const { read, write } = granted
+  const devices = granted.devices.flatMap(path =>
+    isFolder(path) ? readdirSync(path).map(name => `${path}/${name}`) : path
+  )
   const command = (...rest: readonly string[]): string =>
     [...instar, 'peer', ...rest, '--data', data].map(word => quoted(word).replaceAll('$', '$$$$')).join(' ')
   const uses = (folder: RegExp): boolean =>
@@ -60,6 +70,7 @@ export function unitLines({ instar, user, data, words, writable, granted: { read
     'NotifyAccess=all',
     '# The peer checks its whole state at each start.',
     'TimeoutStartSec=infinity',
+    ...(ids === undefined ? [] : namespaceLines(ids)),
     `ExecStart=${command('start', ...words)}`,
     '# The peer ends running calls first, and then stops its service.',
     `ExecStop=-${command('stop', '--timeout', '10m')}`,
@@ -75,6 +86,7 @@ export function unitLines({ instar, user, data, words, writable, granted: { read
     'Delegate=yes',
     'OOMPolicy=continue',
     ...restrictions,
+    ...devices.map(path => `DeviceAllow=${quoted(path)} rw`),
     uses(/^(\/var)?\/tmp\//) ? 'ReadWritePaths=/tmp' : 'PrivateTmp=yes',
     `ProtectHome=${uses(/(^|=)\/(home|root|run\/user)\b/) ? 'read-only' : 'yes'}`,
     `ReadWritePaths=${writable.map(quoted).join(' ')}`,
@@ -83,6 +95,20 @@ export function unitLines({ instar, user, data, words, writable, granted: { read
     '',
     '[Install]',
     'WantedBy=multi-user.target'
+  ]
+}
+
+/** Root runs only tools of the system here, and nothing that the peer's user can change. Each step has mounts of its own, so this one uses those of process 1. */
+function namespaceLines([users, groups]: readonly [IdMap, IdMap]): string[] {
+  const create = `setpriv --reuid=${users.own} --regid=${groups.own} --clear-groups unshare --user sleep 30 & p=$!`
+  const wait = 'while [ /proc/$p/ns/user -ef /proc/self/ns/user ]; do sleep 0.01; done'
+  const write = (map: IdMap, kind: string): string =>
+    `env printf '${idMapLines(map).join('\\n')}' > /proc/$p/${kind}_map`
+  const keep = `${write(users, 'uid')} && ${write(groups, 'gid')} && mount -N 1 --bind /proc/$p/ns/user $0; kill $p; wait`
+  const script = quoted(`touch $0; umount -qN 1 $0; ${create}; ${wait}; ${keep}`).replaceAll('$', '$$$$')
+  return [
+    '# Root prepares the user namespace of containers, because NoNewPrivileges stops newuidmap.',
+    `ExecStartPre=-+/bin/sh -c ${script} ${preparedNamespace}`
   ]
 }
 

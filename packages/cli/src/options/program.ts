@@ -183,8 +183,8 @@ export function addAdoptOptions(command: Command): Command {
 
 function collectAdopted(text: string, earlier: Adopted = { volumes: {} }): Adopted {
   const [, name, folder = ''] = /^(\w+)=(.+)$/s.exec(text) ?? []
-  if (name !== undefined) return { ...earlier, volumes: { ...earlier.volumes, [name]: folder } }
-  if (earlier.data === undefined) return { ...earlier, data: text }
+  if (name !== undefined && name !== 'data') return { ...earlier, volumes: { ...earlier.volumes, [name]: folder } }
+  if (earlier.data === undefined) return { ...earlier, data: name ? folder : text }
   throw new InvalidArgumentError('A peer has one data folder: give further folders as <volume>=<dir>.')
 }
 
@@ -201,13 +201,10 @@ export async function maybeAdopt(
   io: Io
 ): Promise<void> {
   if (adopt === undefined) return
-  if (adopt.data === undefined)
-    throw new InstarError(
-      'BadInput',
-      '--adopt names no data folder: add --adopt <dir>, or bind the volume with `instar service config`.'
-    )
+  if (adopt.data === undefined && (copy ?? atVersion) !== undefined)
+    throw new InstarError('BadInput', '--copy and --at-version apply to the data folder: add --adopt <dir>.')
   const { adoptFolders } = await import('@instar/node')
-  await adoptFolders(dataDirectory, resolve(io.cwd, adopt.data), {
+  await adoptFolders(dataDirectory, adopt.data && resolve(io.cwd, adopt.data), {
     version: atVersion ?? 1,
     copies: copy === true,
     volumes: Object.fromEntries(Object.entries(adopt.volumes).map(([name, dir]) => [name, resolve(io.cwd, dir)]))

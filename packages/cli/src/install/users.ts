@@ -1,0 +1,47 @@
+// The user of an installed peer, and the ids of its containers.
+
+import { readdirSync, statSync } from 'node:fs'
+import { InstarError } from '@instar/core'
+import { isShifted } from '@instar/program'
+import { addIdsCommand, currentUser, findIdMaps } from '@instar/sandbox'
+import { quote } from 'shlex'
+import { findUser, runTool } from './machine.js'
+
+/** The user that `--install` creates. */
+export const standardUser = 'instar'
+/** These folders must keep their owners. */
+export const systemFolders =
+  /^\/(|boot|dev|etc|home|opt|proc|root|run|srv|sys|tmp|usr(\/[^/]+)?|var(\/(cache|lib|lib\/docker|log|spool))?)$/
+
+/** Creates a user that cannot log in. */
+export function createUser(name: string, home: string): Promise<string> {
+  const options = ['--system', '--user-group', '--no-create-home', '--shell', '/usr/sbin/nologin']
+  return runTool('useradd', ...options, '--home-dir', home, name)
+}
+
+/** Returns the ids of a user's containers. Undefined if the user or the subordinate ids do not exist. */
+export async function idMapsOf(username: string): Promise<ReturnType<typeof findIdMaps>> {
+  if ((await findUser(username)) === undefined) return undefined
+  const [name = '', , uid, gid] = (await runTool('getent', 'passwd', username)).split(':')
+  return findIdMaps({ username: name, uid: Number(uid), gid: Number(gid) })
+}
+
+/** Gives unused subordinate ids to a user. It needs root. */
+export async function addIds(username: string): Promise<void> {
+  // The tool refuses to create these files.
+  await runTool('sh', '-c', 'umask 022; touch /etc/subuid /etc/subgid')
+  await runTool('env', ...addIdsCommand(username))
+}
+
+/** Refuses folders that still have the owners of Docker's containers. @throws InstarError BadInput with the command that shifts them */
+export function assertShifted(folders: readonly string[], installs: boolean): void {
+  const { username, uid } = currentUser()
+  const isForeign = (path: string): boolean =>
+    installs ? readdirSync(path).length > 0 : uid !== 0 && statSync(path).uid !== uid
+  const unshifted = folders.filter(each => !isShifted(each))
+  if (!unshifted.some(isForeign)) return
+  throw new InstarError(
+    'BadInput',
+    `The peer's containers have other ids than Docker's: stop the old containers, run \`sudo instar service shift-ids in ${installs ? standardUser : username} ${unshifted.map(quote).join(' ')}\`, and repeat this command.`
+  )
+}
