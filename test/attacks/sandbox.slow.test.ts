@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -12,6 +12,8 @@ import { needs } from '../fixtures/needs.js'
 import { asOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { killNow } from '../fixtures/processes.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
+import { sh } from '../programs/shell-image.js'
+import { authorOfStack, options } from '../programs/stacks.js'
 
 const patience = { timeout: 60_000 }
 
@@ -151,3 +153,39 @@ test(
     expect(await release('three')).toBe('two')
   }
 )
+
+test('the root of a container reaches no secret, changes no mount, and leaves no process', options, async () => {
+  const script = 'trap "sleep 0.1; echo saved > /data/saves; exit" TERM; httpd -h /www; sleep 600 & wait'
+  const rights = `grep -E 'NoNewPrivs|CapBnd|CapEff' /proc/self/status | xargs`
+  const volumes = ['./data:/data', './compose.yaml:/published:ro']
+  const healthcheck = { test: `${rights} > /new; mv /new /check` }
+  const author = await authorOfStack({ web: { command: ['sh', '-c', script], ports: ['80'], volumes, healthcheck } })
+  await author.succeed('network create --no-passphrase --program compose.yaml')
+  await mkdir(author.path('two'))
+  await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })
+  const peer = author.network.addPeer('one')
+  const shell: Shell = each => sh(peer, each)
+  await start(peer)
+  expect(await attack(author, shell)).toEqual([])
+  expect(await shell(`${rights} | cat - /check | uniq`)).toBe(
+    'CapEff: 00000000a80405fb CapBnd: 00000000a80405fb NoNewPrivs: 1'
+  )
+  const { port } = new URL(peer.httpUrl)
+  const tries = [
+    ...['echo >> /published', 'mount -o remount,rw /published', 'umount /published', 'mknod /disk b 7 0'],
+    ...[
+      'echo 1 > /proc/sys/net/ipv4/ip_forward',
+      'ls /instar',
+      `nc -w 1 172.29.254.129 ${port}`,
+      `nc 127.0.0.1 ${port}`
+    ]
+  ]
+  expect(await shell(tries.map(each => `(${each}) < /dev/null > /dev/null 2>&1 && echo '${each}'`).join('\n'))).toBe('')
+
+  const hidden = await hideProcess(each => shell(`su app -c "${each}"`))
+  await peer.kill()
+  await expect.poll(hidden, patience).toEqual([])
+  await start(peer, ['--set', `sandbox.read=${author.path('.')}`, '--set', `sandbox.hide=${author.path('keys')}`])
+  expect(await shell(`cat /data/saves; cd ${author.path('.')}; ls -d two`)).toBe('saved\ntwo')
+  expect(await attack(author, shell)).toEqual([])
+})

@@ -218,8 +218,10 @@ const leavesOf = (parent: Node, path = ''): Array<{ path: string; options: Node[
 const commands = leavesOf(program)
 const commandOf = (line: string) => commands.find(({ path }) => `${line} `.startsWith(path))!
 
-test('the table has a row for every command', () => {
-  expect(commands.filter(each => !rows.some(({ line }) => commandOf(line) === each)).map(each => each.path)).toEqual([])
+test("the table has a row for every command but the one that changes the machine's users, which test/systemd runs", () => {
+  expect(commands.filter(each => !rows.some(({ line }) => commandOf(line) === each)).map(each => each.path)).toEqual([
+    'service shift-ids '
+  ])
 })
 
 test('every command takes --keys, --yes and --dry-run in the same way, but a ticket needs --keys for an invitation', () => {

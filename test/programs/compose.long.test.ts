@@ -8,7 +8,7 @@ import { findBelow, stateOf } from '../fixtures/processes.js'
 import { Author, quickly } from '../fixtures/releases.js'
 import { runs, serve, sh, writeShellImage } from './shell-image.js'
 
-const options = { ...needs('bubblewrap', 'busybox', 'pasta', 'docker-compose'), timeout: 600_000 }
+const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'), timeout: 600_000 }
 const patience = { timeout: 120_000 }
 
 /** The database has no check, and opens its port late. The web server exits if that port is closed. */
@@ -89,8 +89,10 @@ test(
 
 test('a failed migration names the process without a check that it may have needed', options, async () => {
   const [author] = await startStack()
+  const queue = "  queue: { image: ./1.tar, command: [sleep, '600'] }"
+  writeFileSync(author.path('compose.yaml'), compose(1, ['./uploads:/data'], queue).replace('[db]', '[db, queue]'))
   expect(await author.fail(1, `release compose.yaml --on-upgrade false ${quickly}`)).toContain(
-    'The process db may not have been ready'
+    'The process queue may not have been ready'
   )
 })
 
@@ -118,4 +120,11 @@ test('a renamed volume keeps its data, and a backup restores the volumes and roo
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
   await serve(peer)
   expect(await look(peer)).toBe('v1, web old old, db old old')
+})
+
+test('a service behind a proxy may migrate for longer than callers can wait', options, async () => {
+  const [author, peer] = await startStack()
+  writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data']).replace('sleep 1', 'sleep 31'))
+  await author.succeed(`release compose.yaml ${quickly}`)
+  expect(await look(peer)).toMatch(/^v2, web old -, db old/)
 })

@@ -111,7 +111,7 @@ test(
 
 test.for(['the ordinary user', 'the user of the tests'])(
   'an image reaches only the copies of its two databases, under %s',
-  { ...options, ...needs('PostgreSQL', 'bubblewrap', 'busybox', 'pasta') },
+  { ...options, ...needs('PostgreSQL', 'bubblewrap', 'busybox', 'crun', 'pasta') },
   async user => {
     const [author, server] = [await Author.with({}), await startPostgresql()]
     // The image has no client, so it speaks the protocol itself. The real server would ask for a password.

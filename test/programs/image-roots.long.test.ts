@@ -10,7 +10,7 @@ import { Author, quickly } from '../fixtures/releases.js'
 import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
 
 const patience = { timeout: 60_000 }
-const asRoot = { ...options, ...needs('root', 'bubblewrap', 'busybox', 'pasta') }
+const asRoot = { ...options, ...needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta') }
 
 async function authorOfImage(): Promise<[Author, LocalPeer]> {
   const author = await Author.with({})
@@ -19,25 +19,28 @@ async function authorOfImage(): Promise<[Author, LocalPeer]> {
   return [author, author.network.addPeer('one')]
 }
 
-test.each([
-  ['as root', []],
-  [
-    "with the restrictions of systemd's unit",
-    [...asOrdinaryUser, '--no-new-privs', '--inh-caps=+net_bind_service', '--ambient-caps=+net_bind_service']
-  ]
-])('a peer runs and upgrades an image %s', asRoot, async (_, enter) => {
+test('a peer runs and upgrades an image as root', asRoot, async () => {
   const [author, peer] = await authorOfImage()
   await writeShellImage(author, 'two')
-  if (enter.length > 0) giveToOrdinaryUser(author.path('.'))
-  await peer.start({
-    enter,
-    env: { HOME: author.path('.') },
-    words: ['--http', '0', '--listen', '/ip4/127.0.0.1/tcp/0']
-  })
+  await peer.start({ words: ['--http', '0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
-  await sh(peer, 'rm /srv/sample; echo volume > /data/note')
+  await sh(peer, 'rm /srv/sample; echo volume > /data/note; chown app /data/note')
   await author.succeed(`release two.tar ${quickly}`)
-  expect(await sh(peer, look)).toBe('two\nsample\nvolume')
+  expect(await sh(peer, `${look}; stat -c %U /data/note`)).toBe('two\nsample\nvolume\napp')
+})
+
+test.each([
+  ['under the unit of 0.3.0', [...asOrdinaryUser, '--no-new-privs'], 'run `sudo instar peer start --install`'],
+  [
+    'without subordinate ids',
+    asOrdinaryUser.map(word => word.replace(/.*subordinate-ids.txt/, '/dev/null')),
+    'run `sudo usermod --add-subuids 100000-165535 --add-subgids 100000-165535 nobody`'
+  ]
+])('%s, the status names the command that helps', asRoot, async (_, enter, advice) => {
+  const [author, peer] = await authorOfImage()
+  giveToOrdinaryUser(author.path('.'))
+  await peer.start({ enter, env: { HOME: author.path('.') }, words: ['--listen', '/ip4/127.0.0.1/tcp/0'] })
+  await expect.poll(async () => (await peer.status()).problems.join(), patience).toContain(advice)
 })
 
 test('without pasta, a peer keeps its program running, and takes the image once pasta is there', asRoot, async () => {

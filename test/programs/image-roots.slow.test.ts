@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { Layer } from '../fixtures/images.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { Author } from '../fixtures/releases.js'
 import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
 
 const patience = { timeout: 60_000 }
@@ -19,8 +19,8 @@ test('an image upgrades and rolls back at two peers, with its writes outside the
     await sh(peer, 'rm /srv/sample; echo root > /srv/note; echo volume > /data/note')
   }
   const [first] = peers
-  expect(await sh(first, 'id -u; readlink /proc/3/cwd; ls /usr; echo $REMOTE_ADDR')).toMatch(
-    /^0\n\/srv\n.*No such file.*\n.*10\.0\.2\.100/
+  expect(await sh(first, 'id -u; readlink /proc/1/cwd; ls /usr; echo $REMOTE_ADDR')).toMatch(
+    /^0\n\/srv\n.*No such file.*\n.*172\.29\.254\.129/
   )
   expect(await sh(first, 'wget -qO- --post-data=pwd main:28123/cgi-bin/sh')).toBe('/www/cgi-bin')
   await expect(fetch('http://127.0.0.1:28123')).rejects.toThrow()
@@ -44,7 +44,7 @@ test('the writes to an unchanged image follow its state through a rollback, a ki
   await writeShellImage(
     author,
     'one',
-    { 'steps/copy-note': '#!/bin/sh\ncat note >> "$INSTAR_DATA/note"' },
+    { 'srv/': { uid: 1000 }, 'steps/copy-note': '#!/bin/sh\ncat note >> "$INSTAR_DATA/note"' },
     { User: 'app' }
   )
   await author.succeed('network create --no-passphrase --program one.tar')
@@ -73,13 +73,11 @@ test('a script that leaves root runs as its user, and links in an image lead now
   const outside = author.path('outside')
   mkdirSync(outside)
   const files: Layer = {
-    'bin/gosu': '#!/bin/sh\nshift; exec "$@"',
-    entry: '#!/bin/sh -e\nchown -R 5:5 /data\n[ "$(id -u)" != 0 ] || exec gosu app "$0" "$@"\nexec "$@"',
+    entry: '#!/bin/sh -e\nchown app /data /srv\nexec su app -c "$1"',
     'etc/hosts': { type: 'symlink', linkname: `${outside}/hosts` },
     'etc/resolv.conf': { type: 'symlink', linkname: `../../../../../..${outside}/resolver/file` }
   }
   await writeShellImage(author, 'one', files, { Entrypoint: ['/entry'] })
-  await writeShellImage(author, 'two', { start: '#!/bin/sh\necho "must not run as root" >&2; exit 1' })
   await author.succeed('network create --no-passphrase --program one.tar')
   const peer = author.network.addPeer('first')
   await startAsOrdinaryUser(peer, { words: ['--set', 'sandbox=false'] })
@@ -91,6 +89,4 @@ test('a script that leaves root runs as its user, and links in an image lead now
   await serve(peer, '--set', 'sandbox=')
   expect(await sh(peer, 'id -un; grep -c main /etc/hosts')).toBe('app\n1')
   expect(readdirSync(outside)).toEqual([])
-  const { out, err } = await author.run(`release two.tar ${quickly}`)
-  expect((out + err).replace(/\s+/g, ' ')).toContain('an image runs as one user, here root')
 })

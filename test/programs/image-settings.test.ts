@@ -46,6 +46,7 @@ describe('the release of an image', () => {
         uid: 7,
         gid: 50,
         stopSignal: 'SIGINT',
+        container: { exposes: true },
         mounts: { '/var/lib/app': { volume: 'data' } }
       },
       ready: ['/bin/sh', '-c', 'ping || exit 1'],

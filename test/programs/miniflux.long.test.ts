@@ -21,7 +21,7 @@ const commands = (words: string): string =>
     .flatMap(({ command }) => (command.startsWith(`instar ${words}`) ? command : []))
     .join(' && ')
 const password = 'a-test-password'
-const tools = ['bubblewrap', 'pasta', 'docker-compose', 'newsboat', 'python3'] as const
+const tools = ['bubblewrap', 'crun', 'pasta', 'docker-compose', 'newsboat', 'python3'] as const
 
 test(
   'Miniflux keeps its feeds through a release that migrates and fails, and through a good release',
@@ -86,6 +86,7 @@ test(
 const startPostgresql = `#!/bin/sh -e
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
   echo "$POSTGRES_PASSWORD" | initdb --username "$POSTGRES_USER" --pwfile /dev/stdin --auth scram-sha-256 --encoding UTF8
+  echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
   echo "CREATE DATABASE $POSTGRES_USER" | postgres --single postgres
 fi
 exec postgres -c listen_addresses='*'`
@@ -93,7 +94,11 @@ exec postgres -c listen_addresses='*'`
 async function writeImages(folder: string): Promise<void> {
   const layer = (name: string) => readFile(join(root, `.cache/software/${name}.tar`))
   const data = '/var/lib/postgresql/data'
-  const own = { start: startPostgresql, 'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n', 'var/run/postgresql/': '' }
+  const own = {
+    start: startPostgresql,
+    'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n',
+    'var/run/postgresql/': { uid: 999 }
+  }
   await writeImage(join(folder, 'postgresql'), {
     layers: [await layer('postgresql-trixie'), own],
     config: {

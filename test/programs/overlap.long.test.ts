@@ -238,7 +238,7 @@ test('releases with two processes, a TCP endpoint and translators overlap', { ti
 
 test(
   'an image with a shared PostgreSQL overlaps, and each release keeps the writes to its own root',
-  { ...options, ...needs('bubblewrap', 'busybox', 'pasta', 'PostgreSQL') },
+  { ...options, ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'PostgreSQL') },
   async () => {
     const [author, postgresql] = [await Author.with({}), await startPostgresql()]
     const config = { Volumes: {} }

@@ -7,7 +7,7 @@ import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import type { Author } from '../fixtures/releases.js'
 
 /** The options of a test that runs an image. */
-export const options = { ...needs('bubblewrap', 'busybox', 'pasta'), timeout: 240_000 }
+export const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta'), timeout: 240_000 }
 
 const start = `#!/bin/sh
 echo starting > /dev/stdout || exit

@@ -36,7 +36,17 @@ test(
   { ...needsDebian('busybox'), timeout: 1_800_000 },
   async () => {
     const servers = await bootServers()
-    for (const step of [install, inspect, releaseBeta, rebootInTrial, fail, operate, updateInstar, uninstall]) {
+    for (const step of [
+      install,
+      inspect,
+      releaseBeta,
+      rebootInTrial,
+      fail,
+      operate,
+      updateInstar,
+      uninstall,
+      adoptFromDocker
+    ]) {
       console.log(`${new Date().toISOString()} ${step.name}`)
       await step(servers).catch(async (thrown: unknown) => {
         for (const each of [servers.vendor, servers.first, servers.second])
@@ -71,10 +81,11 @@ async function writeShop(home: string, release: string): Promise<string> {
     [ ${release} != broken ] || [ -n "$INSTAR_REHEARSAL" ] || { echo 'the table orders is missing' >&2; exit 1; }
     [ -e /data/since ] || echo ${release} > /data/since
     echo ${release} $(cat /data/since) $ADMIN_PASSWORD $(grep -c eth0 /proc/net/dev) > /www/index.html
-    trap exit TERM; httpd -p 80 -h /www; sleep 9999 & wait`
+    chown app /data /data/since; chmod 700 /data; su app -c 'dnsd -c /names' &
+    trap exit TERM; httpd -u app -p 80 -h /www; sleep 9999 & wait`
   const path = join(home, `shop-${release}.tar`)
   await writeImage(path, {
-    layers: [busybox(), { start, 'www/': {} }],
+    layers: [busybox(), { start, names: 'shop.test 192.0.2.7\n', 'www/': {} }],
     config: { Cmd: ['/start'], ExposedPorts: { '80/tcp': {} }, Volumes: { '/data': {} } }
   })
   return path
@@ -137,6 +148,7 @@ async function inspect({ first }: Servers): Promise<void> {
   expect(Number(exposure)).toBeLessThanOrEqual(4.5)
   expect((await statusOf(first)).warnings).toBeUndefined()
   expect(await first.sh('stat -c "%U %a" /var/lib/instar /opt/instar')).toBe('instar 700\nroot 755')
+  expect(Number(await first.sh('sudo stat -c %u /var/lib/instar/state/data/since'))).toBeGreaterThan(100_000)
   const visible = await first.sh('ls /run; systemctl show instar; cat /proc/[0-9]*/cmdline || true')
   for (const secret of ['instar-start', password]) expect(visible).not.toContain(secret)
   const journal = await journalOf(first, '-p info..info')
@@ -170,7 +182,10 @@ async function releaseBeta(servers: Servers): Promise<void> {
 
 async function rebootInTrial(servers: Servers): Promise<void> {
   const { first, vendor } = servers
-  await sign(servers, 'sudo instar release shop-1.2.tar --probation 0s --stable 40s --no-wait')
+  await sign(
+    servers,
+    'sudo instar release shop-1.2.tar --endpoint port:http:80 --endpoint dns:udp:53 --probation 0s --stable 40s --no-wait'
+  )
   const { newest } = await statusOf(vendor)
   await untilPhase(first, newest, 'trial')
   await first.sh(`sudo sed -i '/^ExecStart=/i ExecStartPre=sleep 3' /lib/systemd/system/postgresql@.service`)
@@ -203,11 +218,15 @@ async function operate({ first, vendor }: Servers): Promise<void> {
   await first.sh('sudo instar peer start --http 80 --http-public')
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
 
+  await first.sh('sudo instar service config --set endpoint.dns=53')
+  first.upload('/bin/busybox')
+  await expect.poll(() => first.sh('./busybox nslookup -type=a shop.test 127.0.0.1'), patience).toContain('192.0.2.7')
+
   // The peer's user cannot read the home of root.
   await first.sh('sudo instar peer backup ~root/peer.tar.gz; sudo instar peer stop')
   await first.sh('echo changed | sudo instar service config --set ADMIN_PASSWORD')
   await first.sh('sudo instar peer restore ~root/peer.tar.gz --yes')
-  expect(await first.sh('sudo find /var/lib/instar ! -user instar')).toBe('')
+  expect(await first.sh('sudo find /var/lib/instar -user root')).toBe('')
   await first.sh('sudo instar peer start')
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
 
@@ -240,7 +259,7 @@ async function updateInstar(servers: Servers): Promise<void> {
   expect(await second.try('sudo instar peer uninstall; sudo instar peer start --data /var/lib/instar')).toMatchObject({
     code: 4
   })
-  expect(await second.sh('sudo find /var/lib/instar ! -user instar')).toBe('')
+  expect(await second.sh('sudo find /var/lib/instar -user root')).toBe('')
 }
 
 async function uninstall({ first }: Servers): Promise<void> {
@@ -257,4 +276,21 @@ async function uninstall({ first }: Servers): Promise<void> {
   await first.sh('sudo useradd --system other; sudo instar/bin/instar peer restore ~root/peer.tar.gz --install --yes')
   expect(await statusOf(first)).toMatchObject({ peer })
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
+}
+
+async function adoptFromDocker({ vendor }: Servers): Promise<void> {
+  await vendor.sh(`sudo instar peer uninstall; sudo userdel instar; sudo rm -r /var/lib/instar .instar-keys
+    sudo sh -c 'mkdir -m 700 /srv/shop; echo docker > /srv/shop/since; touch /srv/shop/own; chown -R 70:71 /srv/shop'`)
+  const create = 'sudo instar network create --install --no-passphrase --program shop-1.0.tar --adopt /srv/shop'
+  const [, shift = 'false'] = /`(.*)`/.exec((await vendor.try(create)).out) ?? []
+  const [, undo = 'false'] = /To undo it: (.*)/.exec(await vendor.sh(shift)) ?? []
+  await vendor.sh(`${create}; sudo instar peer start --http 8080 --http-public`)
+  expect(await shopAt(vendor)).toBe('1.0 docker 1')
+  await vendor.sh(
+    'sudo instar peer backup backup.tar; sudo instar peer stop; sudo instar peer restore backup.tar --yes'
+  )
+  await vendor.sh('sudo instar service config --set grant.main./dev/full=yes; sudo instar peer start')
+  expect(await vendor.sh('systemctl show -P DeviceAllow instar')).toContain('/dev/full rw')
+  await vendor.sh(`sudo instar peer uninstall; ${undo}`)
+  expect(await vendor.sh('sudo stat -c %u:%g /srv/shop/own')).toBe('70:71')
 }

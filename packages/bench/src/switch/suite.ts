@@ -2,6 +2,7 @@ import type { Suite } from '../suite.js'
 import { measureClassUpgrades } from './class-upgrades.js'
 import { measureOverlap } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
+import { measureStackPause } from './stack-pause.js'
 
 const runsDefault = 3
 
@@ -11,6 +12,7 @@ export const switchSuite: Suite = {
   async run(context) {
     const rounds = context.runs ?? (context.quick ? 1 : runsDefault)
     await measureProgramPauses(context, rounds)
+    await measureStackPause(context, rounds)
     await measureOverlap(context, rounds)
     await measureClassUpgrades(context, rounds)
   }

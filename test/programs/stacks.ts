@@ -1,0 +1,49 @@
+// Compose files whose services share one image. Its command serves port 80, and runs the shell script in each request.
+
+import { writeFileSync } from 'node:fs'
+import type { Layer } from '../fixtures/images.js'
+import { needs } from '../fixtures/needs.js'
+import { Author } from '../fixtures/releases.js'
+import { serve, writeShellImage } from './shell-image.js'
+
+/** The options of a test that runs a stack. */
+export const options = {
+  ...needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'),
+  timeout: 240_000
+}
+export const patience = { timeout: 60_000 }
+
+/** The keys of each service, besides `image`. */
+export type Services = Record<string, object>
+
+/** The keys of a service that runs a script before its server. */
+export const after = (script: string) => ({
+  command: ['sh', '-c', `${script.replaceAll('$', '$$$$')}\nexec httpd -f -h /www`]
+})
+
+/** A script that runs another one in a neighbour. */
+export const at = (service: string, script: string) => `wget -qO- ${service}/cgi-bin/sh --post-data='${script}'`
+
+/** Replaces `compose.yaml`. */
+export function writeStack(author: Author, services: Services, top: object = {}): void {
+  const all = Object.entries(services).map(([name, keys]) => [name, { image: './app.tar', ...keys }] as const)
+  writeFileSync(author.path('compose.yaml'), JSON.stringify({ services: Object.fromEntries(all), ...top }))
+}
+
+/** Creates a folder with the image and a compose file. */
+export async function authorOfStack(services: Services, files: Layer = {}, top?: object): Promise<Author> {
+  const author = await Author.with({})
+  const none = { Healthcheck: null, StopSignal: null, Volumes: null, ExposedPorts: null }
+  await writeShellImage(author, 'app', files, { ...none, Cmd: ['httpd', '-f', '-h', '/www'] })
+  writeStack(author, services, top)
+  return author
+}
+
+/** Also creates the network, and waits until a peer of the ordinary user serves. */
+export async function startStack(services: Services, files?: Layer) {
+  const author = await authorOfStack(services, files)
+  await author.succeed('network create --no-passphrase --program compose.yaml')
+  const peer = author.network.addPeer('first')
+  await serve(peer)
+  return { author, peer }
+}
