@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
-import { busybox, writeImage } from '../fixtures/images.js'
+import { busybox, node, writeImage } from '../fixtures/images.js'
 import { Debian, needsDebian } from '../fixtures/lab/debian.js'
 import { createLab } from '../fixtures/lab/lab.js'
 import { commandsOf } from '../fixtures/terminal.js'
@@ -81,11 +81,12 @@ async function writeShop(home: string, release: string): Promise<string> {
     [ ${release} != broken ] || [ -n "$INSTAR_REHEARSAL" ] || { echo 'the table orders is missing' >&2; exit 1; }
     [ -e /data/since ] || echo ${release} > /data/since
     echo ${release} $(cat /data/since) $ADMIN_PASSWORD $(grep -c eth0 /proc/net/dev) > /www/index.html
-    chown app /data /data/since; chmod 700 /data; su app -c 'dnsd -c /names' &
+    chown app /data /data/since; chmod 700 /data; [ ! -e /bin/node ] || su app -c 'node /udp.js' &
     trap exit TERM; httpd -u app -p 80 -h /www; sleep 9999 & wait`
+  const udp = `s = require('dgram').createSocket('udp4', (_, to) => s.send('pong', to.port, to.address)).bind(53)`
   const path = join(home, `shop-${release}.tar`)
   await writeImage(path, {
-    layers: [busybox(), { start, names: 'shop.test 192.0.2.7\n', 'www/': {} }],
+    layers: [busybox(), { start, 'www/': {}, ...(release === '1.2' && { ...node(), 'udp.js': udp }) }],
     config: { Cmd: ['/start'], ExposedPorts: { '80/tcp': {} }, Volumes: { '/data': {} } }
   })
   return path
@@ -219,8 +220,8 @@ async function operate({ first, vendor }: Servers): Promise<void> {
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
 
   await first.sh('sudo instar service config --set endpoint.dns=53')
-  first.upload('/bin/busybox')
-  await expect.poll(() => first.sh('./busybox nslookup -type=a shop.test 127.0.0.1'), patience).toContain('192.0.2.7')
+  const ask = `timeout 5 bash -c 'exec 3<> /dev/udp/127.0.0.1/53; echo >&3; head -c 4 <&3'`
+  await expect.poll(() => first.sh(ask), patience).toBe('pong')
 
   // The peer's user cannot read the home of root.
   await first.sh('sudo instar peer backup ~root/peer.tar.gz; sudo instar peer stop')

@@ -35,4 +35,10 @@ interface Events {
   readonly restartRequested: []
 }
 
-export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {}
+export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {
+  constructor() {
+    super()
+    // Ten components follow the state, and so does each command that waits.
+    this.setMaxListeners(100)
+  }
+}
