@@ -140,7 +140,7 @@ describe("an operator's no", () => {
     expect(carriedStops({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })).toEqual([
       present[0],
       { ...older[0], held: true },
-      { type: 'policy', set: { hold: 'unload', approve: true, highestVersion: 5 } }
+      { type: 'policy', set: { hold: 'unload', goNow: true, highestVersion: 5 } }
     ])
   })
 })

@@ -116,15 +116,12 @@ export class ServiceBuilder {
       const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : volumeName(`${name ?? ''}${path}`))
       mounts[path] = { volume }
     }
-    const of = name === undefined ? '' : ` of ${name}`
-    for (const [path, { volume }] of Object.entries(earlier?.mounts ?? {})) {
+    // Without a compose file, the author could not bring the data back.
+    for (const [path, { volume }] of Object.entries((name === undefined && earlier?.mounts) || {})) {
       if (volume === undefined || Object.values(mounts).some(each => each.volume === volume)) continue
-      // Without a compose file, the author could not bring the data back.
-      if (name === undefined) mounts[path] = { volume }
+      mounts[path] = { volume }
       this.hints.push(
-        name === undefined
-          ? `The image no longer asks for a volume at ${path}. The volume ${volume} stays there, with its data.`
-          : `${path}${of} no longer has the volume ${volume}. Its data stays at the peers, but ${name} does NOT see it.`
+        `The image no longer asks for a volume at ${path}. The volume ${volume} stays there, with its data.`
       )
     }
     return mounts

@@ -44,6 +44,8 @@ export interface ComposeFile {
   /** The names of the values that operators must set, and of those that they can set. */
   readonly required: readonly string[]
   readonly optional: readonly string[]
+  /** The `name` of each volume that has one, by its key. */
+  readonly volumeNames: ReadonlyMap<string, string>
   /** The absolute paths of the files with the author's values. */
   readonly envFiles: readonly string[]
   readonly hints: readonly string[]
@@ -99,7 +101,17 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
       'Outside commands and `environment`, these variables have their default from the file, whatever your .env says'
     )
   )
-  return { services, required: [...variables.required].sort(), optional: variables.optional, envFiles, hints }
+  const volumeNames = new Map<string, string>()
+  for (const [key, volume] of Object.entries(merged.volumes ?? {}))
+    if (typeof volume?.['name'] === 'string' && !volume['name'].includes('$')) volumeNames.set(key, volume['name'])
+  return {
+    services,
+    volumeNames,
+    required: [...variables.required].sort(),
+    optional: variables.optional,
+    envFiles,
+    hints
+  }
 }
 
 const internalHint = 'All services reach each other and the internet. `internal: true` does NOT prevent that.'

@@ -74,8 +74,8 @@ export function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
   for (const [name, volume] of Object.entries(volumes ?? {}))
     check(
       `volumes.${name}.`,
-      volume,
-      (key, value) => ['name', 'labels'].includes(key) || value === 'local' || value === false
+      Object.fromEntries(Object.entries(volume ?? {}).filter(([key]) => key !== 'name')),
+      (key, value) => key === 'labels' || value === 'local' || value === false
     )
   for (const [name, service] of Object.entries(services)) {
     const unused = Object.keys(service).filter(key => !usedKeys.has(key))

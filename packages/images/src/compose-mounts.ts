@@ -16,6 +16,7 @@ interface MountsInit {
   readonly compose: ComposeFile
   readonly privateFolders: readonly string[]
   readonly workplace: Workplace
+  readonly earlierVolumes: readonly string[]
   /** Returns the volume that a service had at a path in the last release. */
   readonly earlierVolume: (service: string, path: string) => string | undefined
 }
@@ -38,7 +39,6 @@ export class ProjectMounts {
   readonly #lists = {
     published: new Set<string>(),
     written: new Set<string>(),
-    empty: new Set<string>(),
     ignored: new Set<string>()
   }
 
@@ -51,11 +51,10 @@ export class ProjectMounts {
 
   /** The notes for the plan. */
   get hints(): string[] {
-    const { published, written, empty, ignored } = this.#lists
+    const { published, written, ignored } = this.#lists
     const lines = [
       [published, 'These files of the project are PUBLISHED'],
       [written, 'Writes to these files do NOT survive a new image or file. If they hold data, mount their folder'],
-      [empty, 'These volumes start EMPTY, unless an operator binds or adopts a folder'],
       [ignored, 'These mounts change nothing at peers']
     ] as const
     return lines.flatMap(([list, text]) => (list.size === 0 ? [] : `${text}: ${[...list].join(', ')}.`))
@@ -86,7 +85,6 @@ export class ProjectMounts {
         const volume = this.#volumeFor(name, target, path, source)
         if (path !== undefined || mount.volume?.nocopy === true) bound.push(target)
         if (path !== undefined && !this.#writable.includes(path) && volume !== 'data') this.kept.add(volume)
-        if (this.#init.earlierVolume(name, target) !== volume) this.#lists.empty.add(`${volume} (${target} of ${name})`)
         mounts[target] = { volume, ...(isReadOnly && { readOnly: true }) }
       }
     }
@@ -120,7 +118,7 @@ export class ProjectMounts {
   #volumeFor(service: string, target: string, path: string | undefined, source: string | undefined): string {
     const key = path ?? source ?? `${service}:${target}`
     const isOwn = path !== undefined && path !== this.#project && isInside(this.#project, path)
-    const label = isOwn ? relative(this.#project, path) : path === undefined ? source : undefined
+    const label = isOwn ? relative(this.#project, path) : path === undefined ? this.#labelOf(source) : undefined
     // A path outside the project differs between machines, and may name its user. So it is no part of the volume's name.
     const name =
       this.#volumes.get(key) ??
@@ -132,6 +130,13 @@ export class ProjectMounts {
       throw new Error(`${other[0]} and ${key} would both be the volume ${name}; rename one of them`)
     this.#volumes.set(key, name)
     return name
+  }
+
+  /** As under Docker, `name` says which volume a key means. A volume that the peers know by its key keeps that key. */
+  #labelOf(key: string | undefined): string | undefined {
+    const { compose, earlierVolumes } = this.#init
+    const labels = [compose.volumeNames.get(key ?? ''), key].filter(each => each !== undefined)
+    return labels.find(each => earlierVolumes.includes(volumeName(each))) ?? labels[0]
   }
 
   async #publish(path: string, target: string, refuse: (why: string) => Error): Promise<Content | Folder> {

@@ -1,5 +1,14 @@
 import { dirname, resolve } from 'node:path'
-import { defined, InstarError, mainEndpoint, messageOf, processesOf, type Program } from '@instar/core'
+import {
+  defined,
+  foldersOf,
+  getsDataFolder,
+  InstarError,
+  mainEndpoint,
+  messageOf,
+  processesOf,
+  type Program
+} from '@instar/core'
 import { ServiceBuilder, type BuiltService } from './build-service.js'
 import { containerHints, containerOf } from './compose-container.js'
 import { readComposeFile, type ReadService } from './compose-file.js'
@@ -52,7 +61,8 @@ async function build(
     (earlier ? processesOf(earlier) : []).map(each => [each.isMain ? (earlier?.name ?? main) : each.name, each.image])
   )
   const earlierVolume = (name: string, path: string) => before.get(name)?.mounts?.[path]?.volume
-  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierVolume })
+  const earlierVolumes = earlier ? [...foldersOf(earlier), ...(getsDataFolder(earlier) ? ['data'] : [])] : []
+  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierVolume, earlierVolumes })
   // All mounts are checked before the first download.
   const mounted = []
   for (const service of services)
@@ -81,13 +91,7 @@ async function build(
     }
   }
   const { [main]: first, ...others } = processes
-  const gone = [...before.keys()].filter(name => earlier?.image !== undefined && !(name in processes))
-  builder.hints.push(
-    ...compose.hints,
-    ...mounts.hints,
-    ...gone.map(name => `The service ${name} is gone. The data in its volumes stays at the peers.`),
-    ...portHints(endpoints, earlier)
-  )
+  builder.hints.push(...compose.hints, ...mounts.hints, ...portHints(endpoints))
   const program: Program = {
     ...(first as BuiltService['process']),
     ...defined(chosen),
@@ -162,13 +166,10 @@ function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: 
   return main
 }
 
-function portHints(endpoints: Endpoints, earlier: Program | undefined): string[] {
-  const gone = Object.keys(earlier?.endpoints ?? {}).filter(name => !(name in endpoints))
-  return [
-    ...gone.map(name => `The endpoint ${name} is gone, and its callers will fail.`),
-    ...(Object.keys(endpoints).length === 0 ? ['No service has `ports`, so the program has no endpoint.'] : []),
-    ...(Object.keys(endpoints).length > 1
-      ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
-      : [])
-  ]
+function portHints(endpoints: Endpoints): string[] {
+  const count = Object.keys(endpoints).length
+  if (count === 0) return ['No service has `ports`, so the program has no endpoint.']
+  return count > 1
+    ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
+    : []
 }

@@ -1,5 +1,5 @@
 import type { ProgramFiles } from '@instar/bundler'
-import { defined, mainEndpoint, processesOf, type Program } from '@instar/core'
+import { defined, mainEndpoint, processesOf, programWarnings, type Program } from '@instar/core'
 import { ServiceBuilder } from './build-service.js'
 import { endpointsFor, kindOf, mainPortOf, type Port } from './image-ports.js'
 import type { Workplace } from './workplace.js'
@@ -73,7 +73,7 @@ export function completed(program: Program, builder: ServiceBuilder, earlier: Pr
       .map(each => each.image?.digest)
       .sort()
       .join()
-  const hints = [...builder.hints]
+  const hints = [...builder.hints, ...programWarnings(earlier, program)]
   if (digestsOf(program) === digestsOf(earlier))
     hints.unshift(
       `${processes.length === 1 ? 'The image has the SAME digest' : 'All images have the SAME digests'} as in the last release. If you expected a new image, check its tag, or pull it again.`

@@ -1,4 +1,4 @@
-import type { Program } from './program.js'
+import { endpointsOf, processesOf, type Program } from './program.js'
 
 type WithVolumes = Pick<Program, 'volumes'> | undefined
 
@@ -25,4 +25,46 @@ export function coverageWords(program: WithVolumes, ownDatabases?: readonly stri
     else others.push(`the shared database ${name}`)
   }
   return `covers ${covered.join(' and ')}, but NOT ${[...others, 'any other data'].join(' or ')}`
+}
+
+/** Returns a program in which those folders are kept too that its operator has marked with `kept.<name>`. */
+export function withKept<P extends WithVolumes>(program: P, values: Readonly<Record<string, string | undefined>>): P {
+  const marked = foldersOf(program).filter(name => values[`kept.${name}`] !== undefined)
+  const kept = Object.fromEntries(marked.map(name => [name, { kind: 'folder', kept: true }]))
+  return marked.length === 0 ? program : { ...program, volumes: { ...program?.volumes, ...kept } }
+}
+
+/** Compares the volumes that two releases use. An image's volume stays declared when no service mounts it, so `empty` lacks those that return. */
+export function volumeChangesOf(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
+  const usedBy = (program: Program): string[] => {
+    const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+    return program.image === undefined
+      ? ['data', ...foldersOf(program)]
+      : [...new Set(mounts.flatMap(each => each.volume ?? []))]
+  }
+  const [old, used] = [before ? usedBy(before) : [], usedBy(after)]
+  return {
+    dropped: old.filter(name => !used.includes(name)),
+    empty: used.filter(name => ![...old, ...foldersOf(before)].includes(name))
+  }
+}
+
+/** Says what operators lose with a release. The author's plan and each request for an approval show these sentences. */
+export function programWarnings(before: Program | undefined, after: Program | undefined): string[] {
+  if (after === undefined) return []
+  const { dropped, empty } = volumeChangesOf(before, after)
+  const gone = (namesOf: (program: Program) => ReadonlyArray<{ name: string }>): string[] =>
+    (before ? namesOf(before) : [])
+      .map(each => each.name)
+      .filter(name => !namesOf(after).some(each => each.name === name))
+  const lists = {
+    'The service no longer sees these volumes, although their data stays at the peers': dropped,
+    'These volumes start EMPTY, unless an operator binds or adopts a folder': empty,
+    'Rollbacks and backups no longer cover these volumes': foldersOf(before, 'rolled back').filter(
+      name => foldersOf(after).includes(name) && !foldersOf(after, 'rolled back').includes(name)
+    ),
+    'These processes are gone': before?.processes ? gone(each => processesOf(each)) : [],
+    'These endpoints are gone, and their callers will fail': gone(endpointsOf)
+  }
+  return Object.entries(lists).flatMap(([text, names]) => (names.length === 0 ? [] : `${text}: ${names.join(', ')}.`))
 }

@@ -34,7 +34,8 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
   const schedule = termsOf(state, progress)?.schedule
   const own = policyGate(state, progress, schedule, now)
   const downtime = own.open ? downtimeGate(state, progress) : own
-  const policy = downtime.open ? settledGate(state, progress, now) : downtime
+  const settled = downtime.open ? settledGate(state, progress, now) : downtime
+  const policy = settled.open ? execGate(state, progress, now) : settled
   if (schedule === undefined) return policy
   const contact = contactGate(state, progress, now)
   if (mayBypassStrategy(state, progress, schedule, now)) return policy.open ? contact : policy
@@ -61,6 +62,7 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
 /** Whether this peer would not switch in its turn although it is ready, for example because of a hold or a missing approval. */
 export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (!downtimeGate(state, progress).open || isLeftOutOfGroups(state, now)) return true
+  if (!execGate(state, progress, now).open) return true
   if (progress.schedule?.cause.kind === 'load' || !settledGate(state, progress, now).open) return true
   const schedule = termsOf(state, progress)?.schedule
   return (
@@ -139,12 +141,23 @@ export function settledGate(state: Readonly<PeerState>, progress: VersionProgres
   return closed('schedule', '§1', { code: 'unsettled', words: `${busy}; ${ends}`, withOutput })
 }
 
+/** Blocks a switch while the operator runs a command in the service. A rehearsal only suspends that command. */
+function execGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
+  if (state.hasExec !== true || !mayWaitForWork(state, progress, now)) return open
+  const words = `a command of \`instar exec\` runs; the deadline or \`instar peer approve ${progress.version} --now\` ends that command`
+  return closed('schedule', '§1', { code: 'unsettled', words, withOutput: words })
+}
+
 /** Whether the next step towards a version needs the running program's `settled` check. A program that does not work has no say. */
 export function mustSettle(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
   const { host, settled, config } = state
-  if (!traitsOf(host.plan?.object).hasSettledCheck || isWaived(progress, 'wait')) return false
+  if (!traitsOf(host.plan?.object).hasSettledCheck) return false
   if (host.status === 'down' || restartLoopOf(state, now.monoMs) !== undefined) return false
-  if (hasLasted(settled.last, 'unready', config.timing.programSilenceMs) || isRepairHere(state, progress)) return false
+  return !hasLasted(settled.last, 'unready', config.timing.programSilenceMs) && mayWaitForWork(state, progress, now)
+}
+
+function mayWaitForWork(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
+  if (isWaived(progress, 'wait') || isRepairHere(state, progress)) return false
   const schedule = termsOf(state, progress)?.schedule
   return schedule !== undefined && !isPastDeadline(state, schedule, progress.version, now)
 }

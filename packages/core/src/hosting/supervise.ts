@@ -95,6 +95,12 @@ export function configChanged(turn: Turn): void {
   }
 }
 
+/** Notes whether the operator runs a command in the service. Such a command may have mended a service that does not start. */
+export function execChanged({ state }: Turn, isRunning: boolean): void {
+  state.hasExec = isRunning
+  if (!isRunning && state.host.status === 'down') state.host.retryMonoMs = state.host.failures = 0
+}
+
 const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**

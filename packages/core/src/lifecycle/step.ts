@@ -17,7 +17,7 @@ import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
 import { driveHost, switched, switchStage } from './upgrade/switch-host.js'
-import { configChanged, watchCrashLoop } from '../hosting/supervise.js'
+import { configChanged, execChanged, watchCrashLoop } from '../hosting/supervise.js'
 import { hostExited } from './crashes/host-exited.js'
 import { introduceVersions, rehearsed } from './introduce/introduce.js'
 import type { Fact, Input, Outcome } from '../state/input.js'
@@ -226,6 +226,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return changePolicy(turn, fact.set, fact.unset)
     case 'configChanged':
       return configChanged(turn)
+    case 'exec':
+      return execChanged(turn, fact.isRunning)
     case 'programUnready':
       return distrustLastCheck(turn)
     case 'timers':

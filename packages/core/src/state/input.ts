@@ -90,8 +90,10 @@ export type Fact =
    * again. The old host answers queries until the new one starts.
    */
   | { readonly fact: 'hostSpent'; readonly plan: number }
-  /** The operator has changed the service's configuration. The core never sees the values. */
+  /** The operator has changed the service's configuration, or wants a restart. The core never sees the values. */
   | { readonly fact: 'configChanged' }
+  /** The first command of `instar exec` has begun, or the last one has ended. */
+  | { readonly fact: 'exec'; readonly isRunning: boolean }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**

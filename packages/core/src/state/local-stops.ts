@@ -124,7 +124,10 @@ export interface StoredStops {
   readonly policy: Partial<LocalPolicy>
 }
 
-/** Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. */
+/**
+ * Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. In a
+ * restore, the other rules of the policy stay as `present` has them, because a backup may hold a consent that was withdrawn.
+ */
 export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
   const [mine, theirs] = [readStops(present), readStops(next)]
   const { hold, highestVersion = Infinity, keepOut, ask, channel } = mine.policy
@@ -138,8 +141,11 @@ export function carriedStops(present: StoredStops, next: StoredStops): JournalEn
     ...(channel !== undefined && channel !== theirs.policy.channel && { channel }),
     ...(mine.overrides.channel === null && { channel: null })
   }
-  const policy = { type: 'policy', set: { ...theirs.overrides, ...stricter } } as const
-  return [...holdEntries(mine.holds, next.journal), ...(Object.keys(stricter).length === 0 ? [] : [policy])]
+  const stops = Object.entries(theirs.overrides).filter(([name]) => name in { hold, highestVersion, keepOut, ask })
+  const isRestore = present.journal.length > 0 && next.journal.length > 0
+  const set = { ...(isRestore ? mine : theirs).overrides, ...Object.fromEntries(stops), ...stricter }
+  const isSame = JSON.stringify(set) === JSON.stringify(theirs.overrides)
+  return [...holdEntries(mine.holds, next.journal), ...(isSame ? [] : [{ type: 'policy', set } as const])]
 }
 
 function readStops({ journal, policy }: StoredStops) {

@@ -116,6 +116,8 @@ export interface PeerState {
   host: HostState
   readonly slots: SlotState
   settled: SettledState
+  /** Whether a command of `instar exec` runs. */
+  hasExec?: boolean
   bundles: Map<string, BundleState>
   /** For each version, when it was last called. */
   quiet: Map<number, Quiet>

@@ -9,7 +9,10 @@ import {
   isSameJson,
   newestOf,
   plural,
+  programWarnings,
   shortPeer,
+  sourceVersionOf,
+  volumeChangesOf,
   stableChannel,
   updateAt,
   type ClassUpgrade,
@@ -62,13 +65,20 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
     const decided = [...(choices.reads ?? []), ...named]
     // With `--from`, the author says that the code does not continue a superseded release.
     const basis = { reads: decided, ...(builtOn(choices).length === 0 && { builtOn: bases }) }
-    const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, modules, place, base })
+    const isOfVolume = ([name]: readonly string[]) =>
+      name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
+    const had = Object.fromEntries(Object.entries(choices.had ?? {}).filter(each => !isOfVolume(each)))
+    const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, had, modules, place, base })
     assertTransformIsForStable(draft.log)
     const ofTransforms = undecidedSourceVersions(draft.log, bases, decided).map(({ sourceVersion, cause }) => ({
       text: `${cause} Which module upgrades from version ${sourceVersion}? If your code takes that data as it is, write --reads ${sourceVersion} instead.`,
       answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
     }))
-    const questions = [...ofTransforms, ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)]
+    const questions = [
+      ...ofTransforms,
+      ...volumeQuestions(draft, choices),
+      ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
+    ]
     return checkDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
   })
 }
@@ -79,7 +89,35 @@ export function checkDraft(draft: Draft, own: readonly Question[], choices: Repa
   assertAnswered(repairQuestions(draft.log, status))
   const { questions, hints } = checkPaths(draft.log, status, choices)
   assertAnswered([...questions, ...own])
-  return { ...draft, hints: [...draft.hints, ...hints, ...leftOutHints(draft, status), ...changeHints(draft, status)] }
+  const warnings = programsOf(draft).flatMap(each => programWarnings(...each))
+  const all = [...draft.hints, ...warnings, ...hints, ...leftOutHints(draft, status), ...changeHints(draft, status)]
+  return { ...draft, hints: [...new Set(all)] }
+}
+
+/** Returns the program before and after each upgrade of a draft. */
+function programsOf({ log, descriptor }: Draft): Array<readonly [Program, Program]> {
+  return descriptor.classes.flatMap(each => {
+    const before = classesAt(log, sourceVersionOf(each, descriptor.version)).get(each.oldClass ?? '')?.program
+    return before && each.program ? [[before, each.program] as const] : []
+  })
+}
+
+/** A renamed volume would commit an empty service, which passes all checks. */
+function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] {
+  const questions = programsOf(draft).flatMap(([before, after]) => {
+    const { dropped, empty } = volumeChangesOf(before, after)
+    const open = empty.filter(name => had[name] !== 'none')
+    if (dropped.length === 0 || open.length === 0) return []
+    const same =
+      after.image && after.name
+        ? `make it a named volume with \`name: ${dropped[0]}\` in the compose file`
+        : 'keep its old name'
+    return {
+      text: `This release drops the volume ${dropped.join(', ')}, and adds ${open.join(', ')}. Are these different, so that the new volume starts EMPTY? If it is the same volume, ${same}.`,
+      answer: { had: Object.fromEntries(open.map(name => [name, 'none'])) }
+    }
+  })
+  return [...new Map(questions.map(each => [each.text, each])).values()]
 }
 
 /** Builds the sources. A folder or an image inherits the module and the settings of version `base`. */

@@ -161,7 +161,7 @@ function checkForWalk(turn: Turn, progress: VersionProgress): boolean {
   // If the machine lacked resources for this version, repeat the check until it passes.
   if (typeof preflight(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object') return false
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
-  if (traitsOf(upgrade).takesSnapshot) return false
+  if (traitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
   // Each version with a `settled` check must finish its work before the next one starts.
   if ([upgrade, state.host.plan?.object].some(each => traitsOf(each).hasSettledCheck)) return false
   // The last member of a group must stop before this version.
