@@ -1,6 +1,8 @@
 export { checkProgram } from './ask-checks.js'
 export { ContainerFiles } from './containers.js'
 export { isShifted, moveOwnersToList, shiftOwners } from './files/owners.js'
+export type { Exec, ExecRequest } from './exec.js'
+export { flawOfMount, ownMountsOf, ownVariablesOf, processNamedBy } from './own-settings.js'
 export { ProcessHistory } from './process-history.js'
 export { DatabaseWatch } from './database-watch.js'
 export { choicesFor, endpointBoundBy } from './endpoint-binding.js'

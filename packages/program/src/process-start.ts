@@ -140,8 +140,18 @@ export async function awaitReady(
           `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', process.isMain ? '--start-timeout' : 'its `readyMs`')}: ${answer?.words}${advice}`,
           { timeoutMs: readyMs, reason: 'programLate' }
         ]
-      : [`${once ? 'failed' : 'ended before it was ready'}: ${how}`, { how, reason: 'programEnded' }]
+      : [
+          `${once ? 'failed' : 'ended before it was ready'}: ${how}${majorAdviceFor(exit)}`,
+          { how, reason: 'programEnded' }
+        ]
   throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
     detail: { ...detail, programFailed: true, ...defined({ process: nameOf(job) }) }
   })
+}
+
+function majorAdviceFor({ lastLines = [] }: ProcessExit): string {
+  const isOtherMajor = /database files are incompatible with server|pg_upgrade/.test(lastLines.join('\n'))
+  return isOtherMajor
+    ? '. A new major version of PostgreSQL needs a step before its start: see docs/start/postgresql.md'
+    : ''
 }

@@ -1,7 +1,6 @@
 import { dirname } from 'node:path'
 import {
   defined,
-  foldersOf,
   InstarError,
   processesOf,
   raiseWords,
@@ -32,6 +31,7 @@ import { networkFilesOf, openNetworkOfCommand, type DatabaseCopy, type ProgramNe
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
 import { viewOfMembers, type MemberSource } from './member-view.js'
+import { machineZone, ownVariablesOf } from './own-settings.js'
 import { viewOfProgram } from './program-view.js'
 
 /** The last lines of a program or migration that failed. */
@@ -68,6 +68,8 @@ export interface ProgramPlace {
   readonly volumes?: FolderVolumes | undefined
   readonly containers?: ContainerFiles | undefined
   readonly history?: ProcessHistory | undefined
+  /** Lists the names of the values that any version declares. */
+  readonly declaredNames?: (() => readonly string[]) | undefined
   readonly members?: MemberSource | undefined
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
@@ -104,7 +106,7 @@ export async function syncChanges(job: ProgramJob, begunMs: number): Promise<voi
   await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
   // A kept folder can be too large to scan while callers wait.
   for (const { name, path, copy = path } of job.volumes?.mountsOf(job.program) ?? [])
-    if (foldersOf(job.program, 'rolled back').includes(name)) await syncTree(copy, signal, sinceMs)
+    if (job.volumes?.rolledBack(job.program).includes(name)) await syncTree(copy, signal, sinceMs)
 }
 
 /** Gives `work` a job that ends after the time limit of a transform. @throws InstarError TransformTimeout */
@@ -147,7 +149,7 @@ export async function untilExit(command: RunningCommand, signal: AbortSignal): P
   return exit
 }
 
-interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside'> {
+interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
   /** The value of `{file}`. The command may write to its folder. */
   readonly file?: string
   /** The open network of the program. Without it, a program with a private network gets one for this command. */
@@ -187,7 +189,7 @@ export async function prepareSandboxes(job: ProgramJob): Promise<void> {
 async function toCommand(
   job: ProgramJob,
   words: readonly string[],
-  { source, group, network, file, afterwards, inside }: LaunchOptions
+  { source, group, network, file, afterwards, inside, terminal }: LaunchOptions
 ): Promise<Command> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
@@ -215,19 +217,23 @@ async function toCommand(
     file,
     fillMembers: members.fill
   })
+  const own = ownVariablesOf(job)
+  const implied = { TZ: job.process.image?.container && machineZone()?.name, TERM: terminal && 'xterm' }
   return {
-    argv,
+    // The operator may mean braces as they are, and an image has its own paths.
+    argv: source === 'exec' && job.process.image ? words : argv,
+    terminal,
     reach: { ...reach, namespaces: network?.namespaces, container: network && containerOf(job, network) },
     inside,
     afterwards,
     group,
     process: source === 'program' ? nameOf(job) : undefined,
-    env,
+    env: { ...defined(implied), ...env, ...own },
     cwd,
     version,
     source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
     stopMs: source === 'program' && !isRehearsal ? (job.process.stopMs ?? stopMsDefault) : undefined,
-    redact: createRedaction({ ...config, ...Object.fromEntries(bindings) })
+    redact: createRedaction({ ...config, ...own, ...Object.fromEntries(bindings) })
   }
 }
 

@@ -15,11 +15,13 @@ import {
   InstarError,
   invariant,
   messageOf,
+  processesOf,
   readyProbeMethod,
   routelessBundleId,
   type HostPlan,
   type OldState,
   type ProbeOutcome,
+  type ProcessPlan,
   type StateMeta
 } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
@@ -41,6 +43,8 @@ import { configOfProgram, Configs, type FacadeDescription } from '@instar/simula
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { askReady } from './ask-checks.js'
+import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
+import { assertMountsFit } from './own-settings.js'
 import { deleteLeftOvers, hasStatesToRelease, listOldStates, releaseStates } from './old-states.js'
 import { exposureWarnings } from './ports.js'
 import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './program-runner.js'
@@ -90,6 +94,11 @@ export class ProgramDriver implements Driver {
   readonly #stopping = new AbortController()
   /** The routes of each module's bundle that a host has read. */
   readonly #routes = new Map<string, FacadeDescription['methods']>()
+  readonly #execs: Execs
+  /** The processes that the operator wants to restart. */
+  readonly #restarts: string[] = []
+  /** The last plan for the version of the data, even if its program has never started. */
+  #tried: HostPlan | undefined
   #last: Serving | undefined
   /** Whether the core takes the service for running. */
   #isUp = false
@@ -103,6 +112,7 @@ export class ProgramDriver implements Driver {
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
+    this.#execs = new Execs(init.runner)
     init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
     init.runner.onLeft = () => void this.#inTurn(() => this.serving && this.#last && this.#tidy(this.#last))
   }
@@ -120,7 +130,7 @@ export class ProgramDriver implements Driver {
 
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
-    return this.#noOverlap === undefined ? this.#warnings : [this.#noOverlap, ...this.#warnings]
+    return [this.#init.runner.leavingWords, this.#noOverlap, ...this.#warnings].filter(each => each !== undefined)
   }
 
   lastServed(): Served | undefined {
@@ -135,6 +145,11 @@ export class ProgramDriver implements Driver {
     return this.#asSwitch(async () => {
       if (!this.#isUp || this.#last === undefined)
         throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
+      if (this.#execs.count > 0)
+        throw new InstarError(
+          'BadInput',
+          'A command of `instar exec` may be changing the data: try again when it has ended.'
+        )
       const { plan } = this.#last
       let working: Promise<T> | undefined
       // The program must start again even if the work fails.
@@ -148,6 +163,35 @@ export class ProgramDriver implements Driver {
       invariant(working !== undefined, 'a successful switch has closed the state')
       return { result: await working, pauseMs: switched.timings.pauseMs }
     })
+  }
+
+  /** Lists the processes of the program, or only the one with this name. @throws InstarError BadInput if there is none */
+  processes(name?: string): ProcessPlan[] {
+    const program = (this.#tried ?? this.#last?.plan)?.object.program
+    if (program !== undefined) return name === undefined ? processesOf(program) : [findProcess(program, name)]
+    if (name === undefined) return []
+    throw new InstarError(
+      'BadInput',
+      `This peer has started no program, and so has no process ${name}: leave out that name.`
+    )
+  }
+
+  /** Makes the next switch restart one process, or all. @throws InstarError BadInput */
+  markForRestart(name?: string): void {
+    this.#restarts.push(...this.processes(name).map(each => each.name))
+  }
+
+  /** Runs a command of the operator, after any switch that has begun. @throws InstarError */
+  async exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
+    const tidy = () => this.#inTurn(async () => this.#execs.count === 0 && this.#execs.end(''))
+    try {
+      const enter = () => enterForExec(this.#init, this.#tried, this.#stopping.signal)
+      const exec = await this.#inTurn(() => this.#execs.start(request, signal, enter))
+      return { ...exec, exited: exec.exited.finally(() => void tidy()) }
+    } catch (thrown) {
+      await tidy()
+      throw thrown
+    }
   }
 
   /** Writes the own databases to a backup, and returns their names. Call it in `whileClosed`. @throws InstarError DatabaseFailed */
@@ -205,6 +249,7 @@ export class ProgramDriver implements Driver {
 
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
     if (!this.#isUp || this.#last === undefined) return undefined
+    await assertMountsFit(this.#last.program.job, values)
     return new Configs(values).flawIn(configOfProgram(this.#last.plan)) ?? this.#init.host.checkConfig(values)
   }
 
@@ -225,6 +270,7 @@ export class ProgramDriver implements Driver {
     this.#stopping.abort()
     await this.#inTurn(async () => {
       this.#isUp = false
+      await this.#execs.end('the peer stops')
       await host.stop()
       await Promise.all([runner.stop(), this.#stopTidying()])
       runner.gate.open()
@@ -246,7 +292,10 @@ export class ProgramDriver implements Driver {
     const clock = new SwitchClock(options.onStage)
     const previous = this.#isUp ? this.#last?.plan : undefined
     let recorded: StateMeta | undefined
-    const onRecord = (meta: StateMeta): void => void (recorded = meta)
+    const onRecord = (meta: StateMeta): void => {
+      recorded = meta
+      if (meta.current === plan.object.version) this.#tried = plan
+    }
     try {
       const meta = await this.#serve({ plan, clock, signal, whileClosed, onRecord })
       log.info({ plan: plan.plan, ...clock.timings() }, 'the program runs its new plan')
@@ -290,8 +339,12 @@ export class ProgramDriver implements Driver {
     const init = { ...this.#place(), ...order, runner, values: config() }
     new Configs(init.values).assertFits(configOfProgram(plan))
     if (!hasTranslators(plan)) await this.#readRoutes(plan, signal)
-    const last = this.#last
-    if (last !== undefined && whileClosed === undefined && (await runner.keeps(jobOf(init, plan.object)))) {
+    const [last, { version }] = [this.#last, plan.object]
+    if (this.#execs.blockedVersion === version)
+      throw new InstarError('ProcessNotStarted', 'The program starts when the command of `instar exec` has ended.')
+    if (runner.started?.job.version !== version) await this.#execs.end(`it switches to version ${version}`)
+    const keeps = () => runner.keeps(jobOf(init, plan.object), this.#restarts.splice(0), () => host.close())
+    if (whileClosed === undefined && (await keeps()) && last !== undefined) {
       // The host of translators changes the record itself.
       if (hasTranslators(plan)) return this.#release(plan, last.meta, { signal, onStage: clock.reached })
       await host.close()

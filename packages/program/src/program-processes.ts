@@ -24,7 +24,8 @@ import {
   withDependencies,
   type ProcessPlan
 } from '@instar/core'
-import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
+import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
+import { inputsOf } from './own-settings.js'
 import { assertFree, type BoundEndpoint } from './ports.js'
 import { launch, nameOf, reportFailure, type ProgramJob } from './program-commands.js'
 import { openNetwork, type ProgramNetwork } from './program-network.js'
@@ -42,6 +43,8 @@ export interface ReadyProcess {
   readonly ended: Promise<string>
   /** Whether the process is in its first start after an upgrade, and has given no sign of being ready. */
   readonly isFirstStart: () => boolean
+  /** Set if the peer has stopped this process alone, and on purpose. */
+  isDismissed?: true
   /** Stops this process alone. It then counts as crashed, with this cause. */
   readonly fail: (cause: string) => void
 }
@@ -70,6 +73,10 @@ export class ProgramProcesses {
   readonly #unsureUntilMs = new Map<string, number>()
   readonly #all: readonly ProcessPlan[]
   readonly #runs = new Map<string, Run>()
+  /** The values with which each process has started; see `inputsOf`. */
+  readonly #inputs = new Map<string, string>()
+  /** The operator's commands, each with the name of its process and the signal that ends it. */
+  readonly #execs = new Map<RunningCommand, { readonly name: string; readonly end: AbortController }>()
   /** The processes that have done their work. */
   readonly #done = new Set<string>()
   /** All processes together must stay within the operator's limits. */
@@ -136,21 +143,84 @@ export class ProgramProcesses {
   async remember(): Promise<void> {
     const job = this.#ordered()[0]?.job
     if (job === undefined || (this.#all.length === 1 && !hasContainers(job.program))) return
+    job.history?.note(job, await this.#listening())
+  }
+
+  async #listening(): Promise<Map<ProcessPlan, boolean>> {
     const all = new Map<ProcessPlan, boolean>()
     for (const process of this.#all) {
       const { endpoints = [], command } = this.#runs.get(process.name) ?? {}
       // Linux hides the ports while too many files are open.
       all.set(process, endpoints.length > 0 || ((await command?.ports().catch(() => []))?.length ?? 0) > 0)
     }
-    job.history?.note(job, all)
+    return all
   }
 
   /** Stops all processes, and waits until they have exited. Each gets its own `stopMs`. */
   async stop(): Promise<void> {
     this.#isStopping = true
+    await this.#stop(this.#all)
+    await this.network?.close()
+  }
+
+  /** Stops some processes, so that the next `start` runs them again. That counts as no crash. */
+  async dismiss(processes: readonly ProcessPlan[]): Promise<void> {
+    for (const { name } of processes) {
+      Object.assign(this.#runs.get(name) ?? {}, { isDismissed: true })
+      this.#done.delete(name)
+    }
+    await this.#stop(processes)
+  }
+
+  /** Lists the processes that have started with other values than `job` has. */
+  outdatedBy(job: ProgramJob): ProcessPlan[] {
+    return this.#all.filter(process => this.#inputs.get(process.name) !== inputsOf({ ...job, process }))
+  }
+
+  /** Lists the processes that no request can need: they have no port, and none with a port depends on them. */
+  async workers(): Promise<ProcessPlan[]> {
+    const servers = [...(await this.#listening())].flatMap(([process, listens]) => (listens ? process : []))
+    return this.#all.filter(each => !withDependencies(servers, this.#all).includes(each))
+  }
+
+  /** Starts a command of the operator beside a process, or in its container. The stop of that process aborts `end`, and kills the command. */
+  async exec(
+    job: ProgramJob,
+    words: readonly string[],
+    terminal: TerminalSize | undefined,
+    end: AbortController
+  ): Promise<RunningCommand> {
+    // A rehearsal is copying the last changes.
+    while (this.isSuspended) await delay(20)
+    const { name } = job.process
+    const run = this.#runs.get(name)
+    const inside = run?.command.runtimePid() === undefined ? undefined : run.command
+    const command = await launch(job, words, {
+      source: 'exec',
+      network: this.network,
+      group: this.#group,
+      inside,
+      terminal
+    })
+    this.#execs.set(command, { name, end })
+    void command.exited.then(() => this.#execs.delete(command))
+    return command
+  }
+
+  /** Kills the operator's commands. @param why continues a sentence: "The peer has ended the command, because …" */
+  async endExecs(why: string, processes = this.#all): Promise<void> {
+    for (const [command, { name, end }] of this.#execs) {
+      if (!processes.some(each => each.name === name)) continue
+      end.abort(why)
+      await command.kill()
+    }
+  }
+
+  async #stop(processes: readonly ProcessPlan[]): Promise<void> {
+    await this.endExecs('its process stops', processes)
     this.resume()
     const stops = new Map<ProcessPlan, Promise<unknown>>()
-    for (const process of this.#all.toReversed()) {
+    for (const process of processes.toReversed()) {
       const later = [...stops].flatMap(([each, stopped]) => (each.after.includes(process.name) ? stopped : []))
       stops.set(
         process,
@@ -158,16 +228,15 @@ export class ProgramProcesses {
       )
     }
     await Promise.all(stops.values())
-    await this.network?.close()
   }
 
   /** Suspends all processes until `resume` is called, or until `signal` aborts. */
   suspend(signal: AbortSignal): void {
-    for (const { command } of this.#ordered().toReversed()) command.suspend(signal)
+    for (const command of this.#commands().toReversed()) command.suspend(signal)
   }
 
   resume(): void {
-    for (const { command } of this.#ordered()) command.resume()
+    for (const command of this.#commands()) command.resume()
   }
 
   /** Drops all further output of the running processes. */
@@ -216,6 +285,10 @@ export class ProgramProcesses {
     )
   }
 
+  #commands(): RunningCommand[] {
+    return [...this.#ordered().map(each => each.command), ...this.#execs.keys()]
+  }
+
   #ordered(): Run[] {
     return this.#all.flatMap(({ name }) => this.#runs.get(name) ?? [])
   }
@@ -225,6 +298,7 @@ export class ProgramProcesses {
     const last = this.#runs.get(process.name)
     if (last?.over.aborted === false || this.#done.has(process.name)) return
     await last?.ended
+    this.#inputs.set(process.name, inputsOf(job))
     const check = this.#checkOf(job, 'ready')
     if (last !== undefined && this.network === undefined) await assertFree(check.endpoints)
     const words = copyOf !== undefined && process.isMain ? rehearsalCommandOf(program) : process.run
@@ -233,7 +307,10 @@ export class ProgramProcesses {
     const signal = AbortSignal.any([job.signal, ...needed.map(each => each.over)])
     try {
       const command = await this.#launchUntilReady({ ...job, signal }, words, endTurn)
-      if (command === undefined) return void this.#done.add(process.name)
+      if (command === undefined) {
+        this.#runs.delete(process.name)
+        return void this.#done.add(process.name)
+      }
       const run = this.#follow(job, command, check)
       this.#runs.set(process.name, run)
       onReady?.(run)
@@ -331,7 +408,7 @@ export class ProgramProcesses {
         await onceEmitted(over.signal, 'abort')
       }
       // A rollback stops a frozen process, and `instar why` must then show its output.
-      if (!this.#isStopping || run.isUnready) reportFailure(job, 'program', exit)
+      if (!(this.#isStopping || run.isDismissed) || run.isUnready) reportFailure(job, 'program', exit)
       over.abort()
       return cause ?? `the ${subjectOfJob(job)} ended: ${describeProcessExit(exit)}`
     })

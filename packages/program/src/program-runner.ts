@@ -7,6 +7,7 @@ import {
   isDirect,
   mainEndpoint,
   mainProcessOf,
+  processesOf,
   programsOfPlan,
   readyCheckMs,
   requiredConfigOf,
@@ -113,6 +114,15 @@ export class ProgramRunner {
     return this.#current?.over.aborted === false ? this.#current : undefined
   }
 
+  /** A sentence for the status, while the release before an overlap still runs. */
+  get leavingWords(): string | undefined {
+    const jobs = this.#leaving?.processes.runs.flatMap(each => (each.over.aborted ? [] : each.job)) ?? []
+    const names = jobs.map(each => each.process.name).join(', ')
+    return (
+      jobs[0] && `Version ${jobs[0].version} still finishes its open requests and work, with these processes: ${names}.`
+    )
+  }
+
   /** Whether any process of the program still runs. */
   get hasSurvivors(): boolean {
     return this.#current?.processes.runs.some(each => !each.over.aborted) === true
@@ -187,16 +197,31 @@ export class ProgramRunner {
 
   /**
    * Whether the program runs exactly as `job` would start it. If so, the listeners get the present bindings, and the processes that have
-   * ended start again.
+   * ended start again. So do those that read a changed value, and those in `restarts`.
    *
+   * @param beforeStop runs before any process stops
    * @throws InstarError if such a process does not get ready. The others keep running
    */
-  async keeps(wanted: ProgramJob): Promise<boolean> {
+  async keeps(
+    wanted: ProgramJob,
+    restarts: readonly string[] = [],
+    beforeStop?: () => Promise<void>
+  ): Promise<boolean> {
     const current = this.#current
     if (!this.hasSurvivors || current?.job.version !== wanted.version) return false
     const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(current.processes.endpoints)) }
     if (current.key !== (await keyOf(job))) return false
+    const names = [...restarts, ...current.processes.outdatedBy(job).map(each => each.name)]
+    const stale = processesOf(job.program).filter(each => names.includes(each.name))
+    if (stale.length === processesOf(job.program).length) return false
     await this.onEndpoints?.(job.program, await job.endpoints())
+    if (stale.length > 0) {
+      await beforeStop?.()
+      current.end()
+      current.processes.resume()
+      await this.gate.drain(job.limits.drainMs)
+      await current.processes.dismiss(stale)
+    }
     if (!current.over.aborted) return true
     try {
       this.#current = await this.#startProcesses(job, current, true)
@@ -238,7 +263,7 @@ export class ProgramRunner {
     this.gate.hold()
     await this.stop()
     await this.onEndpoints?.(job.program, await job.endpoints())
-    await this.#enterWithDatabases(job, space)
+    await this.enterWithDatabases(job, space)
     return (this.#current = await this.#launch(job, true))
   }
 
@@ -246,7 +271,7 @@ export class ProgramRunner {
   async migrate(job: ProgramJob, space: string, migrations: readonly Migration[]): Promise<void> {
     if (migrations.length === 0) return
     await this.stop()
-    await this.#enterWithDatabases(job, space)
+    await this.enterWithDatabases(job, space)
     await withinLimit(job, ({ signal }) => runMigrations(migrations, signal))
   }
 
@@ -283,7 +308,7 @@ export class ProgramRunner {
     invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
     const job = withoutSignal(this.#beside.ready.job)
     await job.volumes?.passRoots(job.program, space)
-    await this.#enterWithDatabases(job, space)
+    await this.enterWithDatabases(job, space)
   }
 
   /** Makes the release from `startBeside` the current one. New callers wait until `release`. The old release ends in the background. */
@@ -305,13 +330,15 @@ export class ProgramRunner {
 
   async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
     const untilMs = performance.now() + limitMs
+    // With a `settled` check, the authors say that the workers must finish their jobs.
+    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.dismiss(workers))
     await this.gate.awaitLeaving(limitMs, hurry)
     // The last requests may have begun a job.
     while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
       if ((await checkLeaving(processes, hurry)) === undefined) break
       await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
     }
-    await this.gate.drainLeaving(job.limits.drainMs)
+    await Promise.all([this.gate.drainLeaving(job.limits.drainMs), dismissing])
     await processes.stop()
     this.#leaving = undefined
     this.place.volumes?.spare()
@@ -337,7 +364,8 @@ export class ProgramRunner {
     this.place.volumes?.spare()
   }
 
-  async #enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
+  /** Like `enter`, and also brings the own databases to the state. */
+  async enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
     await this.enter(job, space)
     await withinLimit(job, async limited => databasesOf(limited)?.enter(space))
     if (job.parts !== undefined) await recordParts(job.parts)
@@ -372,8 +400,10 @@ export class ProgramRunner {
     if (isCalled(process)) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
     const named = defined({ process: nameOf(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
-    void process.ended.then(cause =>
-      this.onEnded?.({ cause, ...named, crash: { isFirstStart: process.isFirstStart() } }, isMissing)
+    void process.ended.then(
+      cause =>
+        process.isDismissed ??
+        this.onEnded?.({ cause, ...named, crash: { isFirstStart: process.isFirstStart() } }, isMissing)
     )
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
@@ -456,9 +486,9 @@ function isCalled({ endpoints }: ReadyProcess): boolean {
   return endpoints.some(each => !isDirect(each))
 }
 
-/** Describes all that the program gets at its start. If the key changes, the program must restart. */
+/** Describes what all processes share. If the key changes, the whole program must restart. */
 async function keyOf({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
   const addresses = (await endpoints()).map(({ host, port }) => [host, port])
-  const config = [...requiredConfigOf(program), ...(program.optionalConfig ?? [])].map(name => values[name])
+  const config = requiredConfigOf({ ...program, config: [] }).map(name => values[name])
   return JSON.stringify([version, program, addresses, volumes?.bindingsOf(program), config])
 }

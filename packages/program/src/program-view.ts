@@ -1,13 +1,15 @@
 import { realpath } from 'node:fs/promises'
-import { lstatSync } from 'node:fs'
+import { lstatSync, realpathSync } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { getsDataFolder, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { getsDataFolder, InstarError, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from './files/binding.js'
 import { isClosed, isDataFolderUnused } from './files/directories.js'
 import type { FolderVolumes, VolumeMount } from './files/folder-volumes.js'
 import { resolveInRoot, userOf, type ImageRoot, type Launcher, type Reach } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
 import { rootNameOf } from './files/roots.js'
+import { flawOfMount, machineZone, ownMountsOf } from './own-settings.js'
 
 const previousPath = '/instar/previous'
 
@@ -18,6 +20,7 @@ interface Place {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
   readonly copyOf?: string
+  readonly values: ConfigValues
   readonly volumes?: FolderVolumes | undefined
 }
 
@@ -68,6 +71,11 @@ export async function viewOfProgram(
     const mounts = copyOf !== undefined && copy === undefined ? read : write
     mounts.push({ from: copy ?? path, to: path })
   }
+  const own = furtherMountsOf(place).map((each, i) => {
+    const to = root === undefined ? each.to : `/instar/mounts/${i}`
+    ;(each.isWritable && copyOf === undefined ? write : read).push({ from: realpathSync.native(each.from), to })
+    return { from: to, to: each.to }
+  })
   const snapshots = [data, ...folders.map(each => each.path)]
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
@@ -78,9 +86,20 @@ export async function viewOfProgram(
   return inImage(
     view,
     { ...place.process, words, work, files },
-    shown.map(each => each.to),
+    [...shown.map(({ to }) => ({ from: to, to })), ...own],
     { name: root, ...(container ? { uid, gid } : userOf(place.process, files)) }
   )
+}
+
+/** Lists the operator's mounts, and the time zone of a container. @throws InstarError ProcessNotStarted */
+function furtherMountsOf({ process, values, volumes, launcher }: Place) {
+  const mounts = ownMountsOf(values, process.name)
+  for (const each of mounts) {
+    const flaw = flawOfMount(each, values, volumes?.closedFolders() ?? [], launcher.sandbox?.write)
+    if (flaw !== undefined) throw new InstarError('ProcessNotStarted', `${each.name} cannot be used, because ${flaw}.`)
+  }
+  const zone = process.image?.container && machineZone()
+  return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts
 }
 
 /** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
@@ -93,7 +112,7 @@ function inImage(
     work,
     files
   }: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
-  shown: readonly string[],
+  further: ImageRoot['mounts'],
   root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
 ): ProgramView {
   const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
@@ -109,11 +128,11 @@ function inImage(
       return { from: from ?? releasePath + resolveInRoot(files, to), to, isReadOnly: readOnly === true || !from }
     }
   )
-  for (const path of [view.previous, work, ...shown]) if (path !== undefined) mounts.push({ from: path, to: path })
+  for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })
   const signal = Object.hasOwn(constants.signals, stopSignal) ? (stopSignal as NodeJS.Signals) : 'SIGTERM'
   return {
     ...{ cwd, data: pathOf('data'), previous: view.previous },
     folders: view.folders.map(each => ({ ...each, path: pathOf(each.name) })),
-    reach: { ...view.reach, image: { ...root, mounts, stopSignal: signal } }
+    reach: { ...view.reach, image: { ...root, mounts: [...mounts, ...further], stopSignal: signal } }
   }
 }

@@ -41,9 +41,9 @@ export interface LauncherInit {
 }
 
 export interface Command extends Omit<ServiceCommand, 'stdio'> {
-  /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
+  /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. The caller of an `exec` uses its streams. */
   readonly version: number
-  readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
+  readonly source: 'program' | 'migration' | 'rehearsal' | 'check' | 'exec'
   /** The name of a process of a program with several. Each line of output begins with it. */
   readonly process?: string | undefined
   /** Commands with the same word here share the operator's limits. Default: the command has the limits for itself. */
@@ -103,7 +103,8 @@ export class Launcher {
       const argv = [...this.#machine.prefix, ...command.argv]
       this.#record.add(id)
       const env = { ...command.env, [idVariable]: id }
-      const started = startService({ ...command, argv, env, stdio: ['ignore', 'pipe', 'pipe'] }, this.sandbox)
+      const input = command.source === 'exec' ? 'pipe' : 'ignore'
+      const started = startService({ ...command, argv, env, stdio: [input, 'pipe', 'pipe'] }, this.sandbox)
       return this.#follow(id, started, command)
     } catch (cause) {
       this.#cleanUp(id)
@@ -235,13 +236,25 @@ export class Launcher {
       { version, source, ...defined({ process }) },
       defined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
     )
+    const { stdin, stdout, stderr } = started.child
+    // No other part may read or close these streams.
+    if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
       const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(group)) === true
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
-    const running = new RunningCommand({ started, pid, tree, output, onGone, afterwards, log })
+    const running = new RunningCommand({
+      started,
+      pid,
+      tree,
+      output,
+      streams: { stdin, stdout, stderr },
+      onGone,
+      afterwards,
+      log
+    })
     this.#running.set(id, { command: running, group, tree })
     return running
   }

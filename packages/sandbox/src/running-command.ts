@@ -13,6 +13,7 @@ interface RunningCommandInit {
   readonly pid: number
   readonly tree: ProcessTree
   readonly output: HostOutput
+  readonly streams: RunningCommand['streams']
   readonly log: Logger
   /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
   readonly onGone: () => string | undefined
@@ -32,6 +33,8 @@ export class RunningCommand {
    */
   readonly exited: Promise<ProcessExit>
   readonly output: Pick<HostOutput, 'mute'>
+  /** Only the caller of an `exec` may use them. */
+  readonly streams: Pick<ServiceProcess['child'], 'stdin' | 'stdout' | 'stderr'>
   readonly #started: ServiceProcess
   readonly #tree: ProcessTree
   readonly #log: Logger
@@ -41,6 +44,7 @@ export class RunningCommand {
   constructor(init: RunningCommandInit) {
     this.pid = init.pid
     this.output = init.output
+    this.streams = init.streams
     this.#started = init.started
     this.#tree = init.tree
     this.#log = init.log
@@ -149,7 +153,7 @@ export class RunningCommand {
     const { child } = started
     const begun = performance.now()
     const closed = Promise.all(
-      [child.stdout, child.stderr].map(each => new Promise(resolve => each?.once('close', resolve)))
+      [child.stdout, child.stderr].map(async each => each && new Promise(resolve => each.once('close', resolve)))
     )
     const ending = await started.ended
     const uptimeMs = performance.now() - begun

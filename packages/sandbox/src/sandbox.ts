@@ -37,6 +37,7 @@ import {
   startKeeper,
   type ServiceProcess
 } from './service-process.js'
+import { inTerminal, type TerminalSize } from './terminal.js'
 
 const paths = z.array(z.string().regex(/^\/[^/]/, 'expected absolute paths below /, with commas between them'))
 
@@ -72,6 +73,8 @@ export interface ServiceCommand {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly stdio: ReadonlyArray<'ignore' | 'pipe' | 'ipc'>
   readonly reach?: Reach
+  /** Gives the command a terminal, to which its input and output lead. */
+  readonly terminal?: TerminalSize | undefined
   /** The running container in which the command starts, as with `docker exec`. */
   readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
   /** How long the command may take to save its data after a crash of the peer. */
@@ -138,7 +141,8 @@ export async function findSandbox(
 
 /** Starts code of the authors in a session of its own, and in the sandbox if there is one. Throws if no process can be created. */
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
-  if (sandbox === undefined) return followPlain(spawnDetached(command, command.stdio))
+  if (sandbox === undefined)
+    return followPlain(spawnDetached({ ...command, argv: inTerminal(command.argv, command.terminal) }, command.stdio))
   if (command.inside !== undefined) return followPlain(spawnInside(command))
   return startSandbox(command, sandbox, startKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
 }
@@ -196,7 +200,7 @@ function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildPr
     ])
     // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
     const bubblewrap = [...(namespaces?.prefix(container?.network) ?? []), ...sandbox.bubblewrap]
-    const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inner.words]
+    const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
     const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
     const pipes = inner.inputs.map(() => 'pipe' as const)
     // Images often write their logs to /dev/stdout. That path cannot be opened if it leads to a socket, which Node would use.
@@ -283,15 +287,20 @@ function spawnInside(command: ServiceCommand): ChildProcess {
     '--mount',
     '--pid'
   ]
-  const argv = [...enter, '--', ...crun(), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
+  const exec = [...crun(), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
+  // Such a command can open /dev/stdin and /dev/stdout only if they are pipes. Node would use sockets.
+  const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
+  const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
+  const argv = [...input, ...enter, '--', ...inTerminal(exec, command.terminal)]
   const file = namespaces.openText(JSON.stringify(toProcess(command, image, container)))
+  let output: ReturnType<Namespaces['openPipes']> | undefined
   try {
-    return spawnDetached({ argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }, [
-      ...stdio,
-      file
-    ])
+    if (needsPipes) output = namespaces.openPipes()
+    const outer = { argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }
+    const child = spawnDetached(outer, [...stdio.map((each, i) => output?.writers[i - 1] ?? each), file])
+    return Object.assign(child, output && { stdout: output.readers[0], stderr: output.readers[1] })
   } finally {
-    closeSync(file)
+    for (const descriptor of [file, ...(output?.writers ?? [])]) closeSync(descriptor)
   }
 }
 

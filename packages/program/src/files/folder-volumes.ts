@@ -11,7 +11,7 @@
 import { randomBytes } from 'node:crypto'
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
-import { errorCodeOf, foldersOf, InstarError, sizeWords, type Program } from '@instar/core'
+import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
 import { freeBytes, isInside, noLinks, scratchSuffix, spareBytes, type DataPaths } from '@instar/disk'
 import { isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -89,6 +89,20 @@ export class FolderVolumes {
     return this.#isCopy ? this.#copyOf(name) : this.#realOf(name)
   }
 
+  /** Lists the volumes and roots of a program that neither its authors nor the operator keep. */
+  rolledBack(program: Declared): string[] {
+    return volumesOf(withKept(program, this.#config()), 'rolled back')
+  }
+
+  /** Lists the folders of the peer, of its volumes and of its keys. */
+  closedFolders(): string[] {
+    return [this.#paths.root, ...boundFolders(this.#paths.state), ...this.boundFolders(), ...(this.#paths.keys ?? [])]
+  }
+
+  /** Whether the operator keeps a volume. An interrupted move must end first. */
+  readonly isMarkedKept = (name: string): boolean =>
+    this.#config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
+
   /** Lists the roots that belong to a state. */
   roots(): string[] {
     return this.#names().filter(name => isRoot(name) && ownerOf(this.#realOf(name)) !== undefined)
@@ -139,12 +153,14 @@ export class FolderVolumes {
 
   /** Whether `restore` would move files. */
   mustRestore(space: string): boolean {
-    return this.#names().some(name => hasSnapshot(this.directoryOf(name), space))
+    return this.#names().some(name => !this.isMarkedKept(name) && hasSnapshot(this.directoryOf(name), space))
   }
 
   /** Gives each volume its snapshot of a state, if it has one. No command may run. */
   async restore({ space, keep }: Occupation, signal: AbortSignal): Promise<void> {
-    for (const name of this.#names().filter(each => hasSnapshot(this.directoryOf(each), space))) {
+    for (const name of this.#names().filter(
+      each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space)
+    )) {
       await this.#settle(name)
       const directory = this.directoryOf(name)
       await occupy(directory, { space, keep: ownerOf(directory) === undefined ? undefined : keep }, signal)
@@ -163,8 +179,10 @@ export class FolderVolumes {
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
       const from = ownerOf(directory)
+      // This snapshot would overwrite the volume as soon as the operator removed the mark.
+      if (this.isMarkedKept(name)) await noLinks.remove(directoryOf(directory, space))
       if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
-      if (!volumesOf(program, 'rolled back').includes(name)) await loosen(directory, version)
+      if (!this.rolledBack(program).includes(name)) await loosen(directory, version)
       else if (from === undefined) await setOccupant(directory, { phase: 'at', space })
       else {
         // This finishes an interrupted move, and deletes an interrupted snapshot.
@@ -177,7 +195,7 @@ export class FolderVolumes {
   /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
   async prepareSnapshots(program: Declared, space: string, signal: AbortSignal, openFiles?: OpenFiles): Promise<void> {
     await this.#settleUnused([program])
-    for (const name of volumesOf(program, 'rolled back')) {
+    for (const name of this.rolledBack(program)) {
       const directory = this.directoryOf(name)
       await assertRoomForCopy(directory)
       if (ownerOf(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
@@ -196,7 +214,7 @@ export class FolderVolumes {
     await this.discardCopy()
     await this.#settleUnused(programs)
     const copies = []
-    for (const name of new Set(programs.flatMap(each => volumesOf(each, 'rolled back')))) {
+    for (const name of new Set(programs.flatMap(each => this.rolledBack(each)))) {
       const [from, to] = [dataFolderOf(this.#realOf(name)), dataFolderOf(this.#copyOf(name))]
       await assertRoomForCopy(this.#realOf(name))
       await noLinks.makeFolder(to)
@@ -397,7 +415,7 @@ async function assertRoomForCopy(directory: string): Promise<void> {
   if (free >= needed) return
   throw new InstarError(
     'DiskFull',
-    `A copy of ${dataFolderOf(directory)} needs ${sizeWords(needed)}, but the disk that holds ${store} has ${sizeWords(free)} free: free some space, or ask the author to declare the folder as kept.`,
+    `A copy of ${dataFolderOf(directory)} needs ${sizeWords(needed)}, but the disk that holds ${store} has ${sizeWords(free)} free: free some space, or mark a volume of media as kept with \`instar service config --set kept.<volume>=yes\`.`,
     { detail: { path: store } }
   )
 }

@@ -17,6 +17,8 @@ export interface PartPaths {
   readonly state: string
   readonly volumes: string
   readonly databases: string
+  /** A volume that the operator keeps needs no snapshot. */
+  readonly isMarkedKept?: (volume: string) => boolean
 }
 
 /** The size of each part. That of a folder is the number of its entries at the top, because a rollback cannot wait for a deep scan. */
@@ -83,7 +85,7 @@ export function assertParts(paths: PartPaths, space: string): void {
   }
   if (findOccupant(paths.state) !== undefined) assertFolder('the data folder', paths.state, data)
   for (const [name, count] of Object.entries(folders))
-    assertFolder(`the folder ${name}`, join(paths.volumes, name), count)
+    if (paths.isMarkedKept?.(name) !== true) assertFolder(`the folder ${name}`, join(paths.volumes, name), count)
   for (const [name, bytes] of Object.entries(databases)) {
     const path = join(savedOf(paths, space), name)
     if (bytesOf(path) !== bytes) refuse(`the database ${name}`, path)

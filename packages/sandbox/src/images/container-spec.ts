@@ -17,6 +17,7 @@ export interface ContainerSettings extends Pick<
 interface ContainerCommand {
   readonly argv: readonly string[]
   readonly cwd?: string
+  readonly terminal?: { readonly columns: number; readonly rows: number } | undefined
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
@@ -80,13 +81,14 @@ export function toRuntimeFiles(
 
 /** Describes the first process of a container, or a further one. */
 export function toProcess(
-  { argv, cwd = '/', env }: ContainerCommand,
+  { argv, cwd = '/', env, terminal }: ContainerCommand,
   { uid, gid }: ImageRoot,
   { hostname, groups, capabilities = [], devices }: ContainerSettings
 ): object {
   const bounding = [...defaultCapabilities, ...capabilities].map(name => `CAP_${name}`)
   return {
-    ...{ args: argv, cwd, noNewPrivileges: true },
+    ...{ args: argv, cwd, terminal: terminal !== undefined, noNewPrivileges: true },
+    consoleSize: terminal && { width: terminal.columns, height: terminal.rows },
     env: Object.entries({ HOSTNAME: hostname ?? machineName(), ...env } as typeof env).flatMap(([name, value]) =>
       value === undefined ? [] : `${name}=${value}`
     ),

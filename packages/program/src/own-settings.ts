@@ -1,0 +1,124 @@
+// What an operator adds to a release with `instar service config`:
+//
+//   NAME, env.<process>.NAME                              a variable for all processes, or for one
+//   mount.<name>, mount.<process>.<name>=/from:/to[:rw]   a further file or folder
+
+import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { InstarError, processesOf, type ProcessPlan, type Program, type ProgramPlan } from '@instar/core'
+import { isInside, realPathOf } from '@instar/disk'
+import { resolveInRoot } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+
+/** A path of the machine that the operator shows to a program. */
+export interface OwnMount {
+  /** The name of its value. */
+  readonly name: string
+  readonly from: string
+  readonly to: string
+  readonly isWritable: boolean
+}
+
+interface Reader {
+  readonly program: Pick<Program, 'config'>
+  readonly process: Pick<ProcessPlan, 'name' | 'env'>
+  readonly values: ConfigValues
+  /** Lists the names that any version declares. */
+  readonly declaredNames?: (() => readonly string[]) | undefined
+}
+
+/** Returns the process for which a value is meant. Undefined if the value is for all. */
+export function processNamedBy(name: string): string | undefined {
+  return /^(?:env|mount)\.(.+)\.\w+$/.exec(name)?.[1]
+}
+
+/** Returns the operator's variables for a process. A value that the authors declare goes only where they use it, also in other versions. */
+export function ownVariablesOf({ program, process, values, declaredNames }: Reader): Record<string, string> {
+  const declared = [...program.config, ...(declaredNames?.() ?? []).filter(name => process.env?.[name] === undefined)]
+  const forAll = Object.entries(values).filter(([name]) => !name.includes('.') && !declared.includes(name))
+  const forOne = Object.entries(values).filter(
+    ([name]) => name.startsWith('env.') && processNamedBy(name) === process.name
+  )
+  return Object.fromEntries([...forAll, ...forOne].map(([name, value]) => [name.replace(/.*\./, ''), value]))
+}
+
+/** Lists the operator's mounts for one process, or for any. @throws InstarError BadInput if a value is malformed */
+export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] {
+  return Object.entries(values).flatMap(([name, text]) => {
+    if (!name.startsWith('mount.') || (process !== undefined && (processNamedBy(name) ?? process) !== process))
+      return []
+    const [, from, to = '/', access] = /^(\/[^:\0]+):(\/[^:\0]+)(?::(r[ow]))?$/.exec(text) ?? []
+    if (from !== undefined && resolve(to) !== '/')
+      return { name, from: resolve(from), to: resolve(to), isWritable: access === 'rw' }
+    throw new InstarError(
+      'BadInput',
+      `${name} must be two absolute paths, as in /srv/photos:/photos. Add :rw to allow writes.`
+    )
+  })
+}
+
+/** Says why a mount is not possible, and what to do. @param closed the folders of the peer and its keys */
+export function flawOfMount(
+  { from }: OwnMount,
+  values: ConfigValues,
+  closed: readonly string[],
+  writable: readonly string[] = []
+): string | undefined {
+  if (!existsSync(from)) return `${from} does not exist: create it, or mount its disk`
+  const paths = [from, realpathSync.native(from)]
+  const shown = closed
+    .map(each => realPathOf(resolve(each)))
+    .find(each => paths.some(path => isInside(each, path) || isInside(path, each)))
+  if (shown !== undefined) return `${from} overlaps with ${shown}: name a path outside it`
+  // The service could replace the path by a link to any other.
+  const open = [...closed, ...writable, ...ownMountsOf(values).flatMap(each => (each.isWritable ? each.from : []))]
+  const outer = open
+    .flatMap(each => [each, realPathOf(each)])
+    .find(each => [...paths, ...stepsTo(from)].some(path => path !== each && isInside(each, path)))
+  return outer && `${from} leads through ${outer}, which the service can change: mount only the outer folder`
+}
+
+/** Lists each folder and link that Linux passes on its way to an existing path. */
+function stepsTo(path: string): string[] {
+  if (path === '/') return []
+  const step = join(realPathOf(dirname(path)), basename(path))
+  const further = lstatSync(step).isSymbolicLink() ? stepsTo(resolve(dirname(step), readlinkSync(step))) : []
+  return [...stepsTo(dirname(path)), step, ...further]
+}
+
+/** @throws InstarError BadInput if a mount would put a file over a folder of an image, or a folder over a file */
+export async function assertMountsFit(
+  { program, folderOf }: { readonly program: ProgramPlan; readonly folderOf: (bundle: string) => Promise<string> },
+  values: ConfigValues
+): Promise<void> {
+  for (const process of processesOf(program).filter(each => each.image))
+    for (const { name, from, to } of ownMountsOf(values, process.name)) {
+      const root = await folderOf(process.bundle)
+      const paths = [from, root + resolveInRoot(root, to)].filter(each => existsSync(each))
+      const [own, covered = own] = paths.map(each => (statSync(each).isDirectory() ? 'folder' : 'file'))
+      const words = `${name} names a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`
+      if (own !== covered) throw new InstarError('BadInput', words)
+    }
+}
+
+/** Describes all values that a process reads. If the text changes, the process must restart. */
+export function inputsOf(reader: Reader & { readonly process: ProcessPlan }): string {
+  const { program, process, values } = reader
+  const text = JSON.stringify([process.run, process.env, process.ready])
+  const secrets = Object.values(process.image?.container?.secrets ?? {})
+  const reads = (name: string): boolean =>
+    !process.image || secrets.includes(name) || new RegExp(`\\{${name}\\b`).test(text)
+  return JSON.stringify([
+    program.config.filter(reads).map(name => values[name]),
+    ownVariablesOf(reader),
+    ownMountsOf(values, process.name)
+  ])
+}
+
+/** Returns the machine's time zone with its file, which many images lack. Undefined for UTC. */
+export function machineZone(): { readonly name: string; readonly file: string } | undefined {
+  const linked = /\/zoneinfo\/(.+)/.exec(realPathOf('/etc/localtime'))?.[1]
+  const name = process.env['TZ'] ?? linked ?? new Intl.DateTimeFormat().resolvedOptions().timeZone
+  const file = `/usr/share/zoneinfo/${name}`
+  return !/^$|UTC$/.test(name) && existsSync(file) ? { name, file } : undefined
+}

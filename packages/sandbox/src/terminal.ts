@@ -1,0 +1,32 @@
+// Gives a command a terminal of its own. Node cannot open one, but `script` of util-linux can. The command never gets the operator's
+// real terminal, into which it could type.
+
+import { execFile } from 'node:child_process'
+import { findExecutable, systemPath } from './executables.js'
+import { descendantsOf, readProc, statFields } from './process-table.js'
+
+/** The size of a terminal, in characters. */
+export interface TerminalSize {
+  readonly columns: number
+  readonly rows: number
+}
+
+/** Returns the words that run a command in a new terminal of this size. Without a size, the command stays as it is. @throws with advice */
+export function inTerminal(words: readonly string[], size: TerminalSize | undefined): readonly string[] {
+  if (size === undefined) return words
+  const [script, stty] = ['script', 'stty'].map(name => findExecutable(name, systemPath()))
+  if (script === undefined) throw new Error('a terminal needs the tool `script`, so install util-linux')
+  const quoted = words.map(word => `'${word.replaceAll("'", String.raw`'\''`)}'`).join(' ')
+  const line = `${stty} rows ${size.rows} cols ${size.columns}; exec ${quoted}`
+  return ['/usr/bin/env', 'SHELL=/bin/sh', script, '--quiet', '--return', '--command', line, '/dev/null']
+}
+
+/** Changes the size of the terminals below a process. A container has a second one, inside that of `script`. */
+export function resizeTerminal(root: number, { columns, rows }: TerminalSize): void {
+  for (const pid of descendantsOf(root)) {
+    const [, , , session, terminal = 0] = statFields(readProc(`${pid}/stat`)).map(Number)
+    const words = ['-F', `/proc/${pid}/fd/0`, 'rows', `${rows}`, 'cols', `${columns}`]
+    // The command may have ended.
+    if (session === pid && terminal > 0) execFile('stty', words, { env: { PATH: systemPath() } }, () => undefined)
+  }
+}
