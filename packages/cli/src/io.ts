@@ -24,6 +24,8 @@ export interface ProcessIo {
   readonly readLine: () => Promise<string>
   /** Returns the bytes of standard input. */
   readonly input: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>
+  /** The unfiltered streams, for a command that passes them on. Absent if the command has no process of its own. */
+  readonly streams?: Pick<NodeJS.Process, 'stdin' | 'stdout' | 'stderr'>
   /** Calls the listener at each Ctrl-C or SIGTERM, until the returned function is called. */
   readonly onInterrupt: (listener: () => void) => () => void
   /** Calls the listener for each key that the user presses, without Enter, until the returned function is called. Absent without an input. */

@@ -41,6 +41,7 @@ export function createProcessIo(): ProcessIo {
     askSecret: askSecretAtTerminal,
     readLine,
     input: () => process.stdin,
+    streams: process,
     onInterrupt,
     onKey,
     becomeScript: (words, variables) => process.execve?.('/bin/sh', ['sh', ...words], variables),

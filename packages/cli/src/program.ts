@@ -96,6 +96,14 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
     call: { summary: 'call a method of the service', command: async () => (await import('./commands/call.js')).addCall }
   },
   'Manage:': {
+    exec: {
+      summary: 'run a command in the service',
+      command: async () => (await import('./commands/exec.js')).addExec
+    },
+    restart: {
+      summary: 'restart the service, or one process',
+      command: async () => (await import('./commands/restart.js')).addRestart
+    },
     service: {
       summary: 'configuration, timers, queued calls and access tokens',
       subcommands: [

@@ -243,7 +243,9 @@ export async function startFakePeer(
       if (fake.callFailure !== undefined) throw fake.callFailure
       return { result: { echo: args }, peer: peer ?? self, version: version ?? 1, durationMs: 2 }
     },
-    log: async linesMax => [`${linesMax} lines were asked for`],
+    log: async ({ lines }) => ({ lines: [`${lines} lines were asked for`], next: '1.1' }),
+    restart: async () => ({ names: [] }),
+    exec: () => Promise.reject(new Error('the fake has no program')),
     stop() {
       fake.asked.push('stop')
       // A real process would end now, and its control server with it.

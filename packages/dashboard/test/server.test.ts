@@ -28,6 +28,7 @@ test.each([
   ['POST /v1/hold', { origin: 'http://127.0.0.1:1' }, 403],
   ['POST /v1/hold', { origin: 'null' }, 403],
   ['POST /v1/stop', {}, 404],
+  ['POST /v1/exec', {}, 404],
   ['POST /v1/hold/../calls', {}, 404],
   ['GET /../server.js', {}, 404]
 ])('%s with the headers %j gets status %i', async (line, changed, expected) => {

@@ -78,3 +78,5 @@ export {
 export { instarVersion } from '@instar/core'
 export { toJsonText } from '@instar/gateway/control'
 export type { PeerCopy } from './backup/copy-peer.js'
+export type { ExecOutput } from './operator/control/exec-stream.js'
+export type { LogQuery } from './operator/control/log.js'

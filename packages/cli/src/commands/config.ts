@@ -4,41 +4,44 @@ import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
+import { confirm, type ConfirmOptions } from '../options/confirm.js'
 import { readText, valuesInFile } from '../options/env-file.js'
-import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
+import { addDryRunOption, type PeerOptions, dataDirectoryOf } from '../options/global.js'
 import { asPeerUser } from '../options/installed-peer.js'
 
-interface Options extends PeerOptions, WriteOptions {
+interface Options extends PeerOptions, ConfirmOptions {
   readonly set?: string
   readonly file?: string
   readonly remove?: string[]
 }
 
-/** A grant, or a binding of a folder or an endpoint, is no secret, so it may stand on the command line. */
-const inlinePattern = /^((?:folder|endpoint|port|grant)\.[^=]+)=(.+)$/s
+/** A grant, a mount or a binding is no secret, so it may stand on the command line. */
+const inlinePattern = /^((?:folder|endpoint|port|grant|mount|kept)\.[^=]+)=(.+)$/s
 
 export function addServiceConfig(service: Command): void {
   const command = service
     .command('config')
     .summary('list, set or remove configuration values and secrets')
     .description(
-      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the service, which briefly delays calls. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.'
+      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the processes that read the value, which briefly delays calls. A name that the release does not declare becomes a variable of all processes, and env.<process>.<NAME> of one. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.'
     )
     .option(
       '--set <name>',
-      'set this value from a hidden prompt, standard input or --file, without a final line break; bind a folder or an endpoint, or grant a request, with name=value',
+      'set this value from a hidden prompt, standard input or --file, without a final line break; write name=value for folder.*, endpoint.*, port.*, grant.*, mount.* and kept.*',
       onlyOnce
     )
     .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
     .addOption(new Option('--remove <names...>', 'remove these values').conflicts(['set', 'file']))
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
     .allowExcessArguments()
+    .confirms()
     .examples(
       'instar service config',
       'instar service config --set SMTP_URL',
       'instar service config --set TLS_KEY --file ./key.pem',
       'instar service config --set endpoint.s3=0.0.0.0:8333',
       'instar service config --set grant.web.network=yes',
+      'instar service config --set mount.photos=/srv/photos:/photos',
       'instar service config --file ./production.env',
       'instar service config --remove SMTP_URL'
     )
@@ -82,6 +85,10 @@ async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<C
 
 async function change(io: Io, options: Options, wanted: ConfigChange): Promise<void> {
   const dryRun = options.dryRun === true
+  for (const name of Object.keys(wanted.set ?? {}).filter(each => each.startsWith('kept.'))) {
+    io.line(io.style('yellow', `With ${name}, rollbacks and backups OMIT that volume. You must back it up yourself.`))
+    await confirm('Mark the volume as kept?', options, io)
+  }
   const report = await askPeer(io, options, { ...wanted, dryRun })
   const names = (wanted.unset ?? Object.keys(wanted.set ?? {})).join(', ')
   io.result(report, () => {
@@ -92,7 +99,7 @@ async function change(io: Io, options: Options, wanted: ConfigChange): Promise<v
 
 function effectOf({ pending, unread }: ConfigReport): string {
   if (unread === undefined) return pending ?? 'The service uses the new configuration.'
-  const warning = `The running version does not read ${unread.join(', ')}. Check the spelling, unless you are preparing for a later version.`
+  const warning = `The running version does not mention ${unread.join(', ')}. Check the spelling, unless the program reads it anyway or a later version needs it.`
   return pending === undefined ? warning : `${warning} ${pending}`
 }
 

@@ -1,42 +1,97 @@
-import { InstarError, plural, unlessCode } from '@instar/core'
+import { setTimeout as delay } from 'node:timers/promises'
+import { InstarError, maybeParseJson, plural, unlessCode } from '@instar/core'
 import { auditTail, checkAudit } from '@instar/node/control'
-import { between } from '../options/values.js'
+import { between, parseDuration } from '../options/values.js'
 import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { acrossRestarts, withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 
 interface LogOptions extends PeerOptions {
-  readonly limit: number
+  readonly limit?: number
+  readonly since?: string
+  readonly follow?: true
   readonly check?: true
   readonly audit?: true
 }
 
+const linesMax = 9999
+const followEveryMs = 250
+
 export function addLog(program: Command): void {
   program
     .command('log')
+    .argument('[process]', 'print only the lines of this process')
     .description(
-      'Prints the last lines of the log of a running peer, oldest first. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'
+      'Prints the last lines of the log of a running peer, oldest first. Each line names its process, and --json prints it as it is stored. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'
     )
-    .option('-n, --limit <count>', 'number of lines', between(1, 9999), 50)
+    .option('-n, --limit <count>', 'number of lines (default: 50, or 9999 with --since)', between(1, linesMax))
+    .option('-f, --follow', 'keep printing new lines until Ctrl-C')
+    .option('--since <time>', 'leave out older lines, such as 10m or 2027-01-31T12:00')
     .option('--audit', 'print the audit log')
     .option(
       '--check',
       'check the hash chain of the audit log, and name the first line that was changed, removed or moved'
     )
-    .notWith('--check', ['--limit'])
-    .examples('instar log -n 200 --data ./one', 'instar log --audit', 'instar log --check')
-    .run(async (io, options: LogOptions) => {
-      if (options.check === true) {
-        await checkLog(options, io)
-        return
-      }
-      const lines =
-        options.audit === true
-          ? await auditTail(dataDirectoryOf(options, io), options.limit)
-          : await withPeer(options, io, async client => client.log(options.limit))
-      for (const line of lines) io.result({ line }, () => line)
+    .notWith('--check', ['--limit', '--follow', '--since'])
+    .notWith('--audit', ['--follow', '--since'])
+    .examples(
+      'instar log -n 200 --data ./one',
+      'instar log db --follow --since 10m',
+      'instar log --audit',
+      'instar log --check'
+    )
+    .run(async (io, process: string | undefined, options: LogOptions) => {
+      if (!options.check && !options.audit) return printLog(process, options, io)
+      if (process !== undefined)
+        throw new InstarError('BadInput', `The audit log has no processes: leave out ${process}.`)
+      if (options.check) return checkLog(options, io)
+      for (const line of await auditTail(dataDirectoryOf(options, io), options.limit ?? 50))
+        io.result({ line }, () => line)
     })
+}
+
+async function printLog(process: string | undefined, options: LogOptions, io: Io): Promise<void> {
+  const since = options.since && timeOf(options.since, io.now())
+  const print = async (lines: number, after?: string): Promise<string | undefined> => {
+    const found = await withPeer(options, io, client => client.searchLog({ lines, after, since, process }))
+    if (found.next === undefined && (since ?? process ?? options.follow))
+      throw new InstarError('OtherRelease', 'This peer can only print its last lines: update its Instar.')
+    for (const line of found.lines) io.result({ line }, () => toPlain(line))
+    return found.next
+  }
+  let next = await print(options.limit ?? (since ? linesMax : 50))
+  while (options.follow) {
+    await delay(followEveryMs)
+    next = await acrossRestarts(() => print(linesMax, next), io)
+  }
+}
+
+function timeOf(text: string, nowMs: number): string {
+  try {
+    return new Date(/^\d{4}-/.test(text) ? text : nowMs - parseDuration(text)).toISOString()
+  } catch (cause) {
+    throw new InstarError('BadInput', `--since ${text} is not a time: write one such as 10m or 2027-01-31T12:00.`, {
+      cause
+    })
+  }
+}
+
+/** Prints the local time, the writer and the text. Only the peer's own lines have further fields. */
+function toPlain(line: string): string {
+  const {
+    time,
+    level,
+    msg = '',
+    stream,
+    ...fields
+  } = Object(maybeParseJson(line)) as Record<string, string | undefined>
+  if (time === undefined) return line
+  const [{ source = 'host', process }, at] = [fields, new Date(time).toLocaleString('sv')]
+  const writer = source === 'program' ? (process ?? 'main') : process ? `${process} (${source})` : source
+  if (stream !== undefined) return `${at} ${writer} | ${msg.slice(process ? process.length + 2 : 0)}`
+  const details = Object.entries(fields).map(([name, value]) => ` ${name}=${JSON.stringify(value)}`)
+  return `${at} instar ${Number(level) >= 40 ? '!' : '-'} ${msg}${details.join('')}`
 }
 
 async function checkLog(options: PeerOptions, io: Io): Promise<void> {

@@ -99,7 +99,10 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     restoreBackup({
       ...{ file, opened, dataDirectory, now: io.now },
       queuedCalls: options.queuedCalls,
-      async confirm({ made, peer, dataFolder }) {
+      async confirm({ made, peer, dataFolder, staying, returning, rebound }) {
+        if (staying.length > 0) io.line(`These settings differ, and stay as they are now: ${staying.join(', ')}.`)
+        if (returning.length > 0) io.line(`These values differ, and return with the data: ${returning.join(', ')}.`)
+        for (const each of rebound) await confirm(`${each} Restore the volume there?`, options, io)
         if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataPaths(dataDirectory).root, '/')))
           io.line(
             `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
@@ -117,7 +120,6 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
     ...(restored
       ? [
-          'Its options and policy are those of the backup. It also keeps the later holds and withdrawn consents that its old files contained.',
           ...(result.databases ?? []).map(
             each =>
               `The first start fills the database ${each}, which must be empty. To name another one, first run instar service config --set database.${each}.`

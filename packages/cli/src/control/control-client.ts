@@ -34,6 +34,7 @@ import {
   type GarbageReport,
   type PeerCopy,
   type HoldTarget,
+  type LogQuery,
   type NeighbourHeads,
   type NeighbourStatus,
   type PeerPage,
@@ -95,6 +96,12 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
+    /** A peer of Instar 0.3.0 ignores all but `lines`, and returns no `next`. */
+    searchLog: (query: LogQuery): Promise<{ lines: string[]; next?: string }> =>
+      ask('GET', `/v1/log?${toQuery(query)}`),
+    restart: (process?: string): Promise<ConfigReport> => ask('POST', '/v1/restart', defined({ process })),
+    /** Sends lines of JSON, and returns the lines of the answer. */
+    exec: (lines: AsyncIterable<Uint8Array>): Promise<Readable> => open('POST', '/v1/exec', lines),
     approve: (
       version: number,
       { now = false, ...seen }: { readonly now?: boolean; readonly chainId?: string } = {}

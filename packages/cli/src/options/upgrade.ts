@@ -125,7 +125,7 @@ export function addRepairOptions(command: Command): Command {
     )
     .option(
       '--had <file>=<earlier>',
-      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; <file>=none takes that back, and "none" says that all other steps are new',
+      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; <file>=none takes that back, and "none" says that all other steps are new; <volume>=none says that a volume is new',
       collectHad
     )
     .option(

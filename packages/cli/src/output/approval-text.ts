@@ -8,7 +8,7 @@ import type { Lines } from './lines.js'
  */
 export function approvalText({ version, title, approval }: PeerStatus['versions'][number], notesMax = Infinity): Lines {
   if (approval === undefined) return []
-  const { notes, pause, back, includes, skips, loss } = approval
+  const { notes, pause, back, includes, skips, loss, warnings = [] } = approval
   const lines = notes === '' ? [] : notes.trimEnd().split('\n').flatMap(wrapped)
   const more = lines.length - notesMax
   return [
@@ -19,6 +19,7 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
     ...(includes === undefined ? [] : [`  includes  ${includes}`]),
     ...(skips === undefined ? [] : [`  skips     version ${skips.join(', ')}`]),
     ...(loss === undefined ? [] : [`  LOSS      ${loss}`]),
+    ...warnings.map(each => `  WARNING   ${each}`),
     `  pause     ${pause}`,
     `  rollback  ${back}`
   ]

@@ -34,6 +34,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
             Includes: approval.includes,
             'Skips version': approval.skips?.join(', '),
             Loss: approval.loss,
+            Warnings: approval.warnings?.join(' '),
             Pause: approval.pause,
             Rollback: approval.back
           }}

@@ -3,19 +3,10 @@
 // killed can be repeated.
 
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
+import { copyFile, mkdir, readdir, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { isDeepStrictEqual } from 'node:util'
-import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing, unlessCode } from '@instar/core'
-import {
-  assertNotRootIn,
-  dataPaths,
-  removeDirectory,
-  replaceFile,
-  syncPath,
-  writeFileSynced,
-  type DataPaths
-} from '@instar/disk'
+import { closing, InstarError, plural, unlessMissing, unlessCode } from '@instar/core'
+import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
 import {
   openDataDirectory,
   ownCertificatesKey,
@@ -37,11 +28,9 @@ import {
 } from '@instar/program'
 import { readStateMeta, unsentCalls } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { toRecord } from '../engine/engine.js'
-import { readStoredStops } from '../engine/stored-stops.js'
-import { Journal } from '../storage/journal.js'
 import { packFolder, unpackFolder, type AsOwner } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
+import { jsonIn, mergeSettings, type SettingDifferences } from './restored-settings.js'
 
 /**
  * Checks a folder of `copyPeer`, writes it to a file, and deletes it.
@@ -75,11 +64,11 @@ export interface RestoreBackupInit {
   /** What happens to queued calls that the peer may have sent after the backup. Needed only if there are such calls. */
   readonly queuedCalls?: 'send' | 'drop' | undefined
   /** Runs after all checks. If it returns false, nothing is restored. */
-  readonly confirm: (index: BackupIndex) => Promise<boolean>
+  readonly confirm: (index: BackupIndex & SettingDifferences) => Promise<boolean>
   readonly now: () => number
 }
 
-export interface RestoredBackup extends BackupIndex {
+export interface RestoredBackup extends BackupIndex, SettingDifferences {
   readonly restored: boolean
   /** The folder with the replaced files, if there were any. */
   readonly aside?: string | undefined
@@ -103,8 +92,9 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     await mkdir(unpacked.root, 0o700)
     await unpackFolder(init.file, unpacked.root, init.opened)
     await assertKnownFormat(unpacked.root, init.file)
-    const index = await indexOf(unpacked, init.file)
-    await assertSamePeer(paths, index, init.file)
+    const whole = await indexOf(unpacked, init.file)
+    await assertSamePeer(paths, whole, init.file)
+    const index = { ...whole, ...(await mergeSettings(paths, unpacked, whole)) }
     await new ContainerFiles(paths).open()
     await assertReplaceable(paths.state, index.dataFolder)
     for (const each of index.volumes ?? []) await assertReplaceable(directoryOf(paths, each), each)
@@ -114,8 +104,6 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
       if (old !== undefined) await keepNewer(old, restored)
       await restored.audit.append({ event: 'backupRestored', made: index.made, version: index.version })
     })
-    await keepStops(paths, unpacked)
-    await keepWithdrawals(paths, unpacked)
     await syncTree(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
     // The marker now replaces the lock. An open database would write into the folder that takes its name.
@@ -157,11 +145,6 @@ async function assertSamePeer(
   )
 }
 
-async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
-  const text = await readFile(path, 'utf8').catch(unlessMissing)
-  return maybeParseJson(text ?? '') as Record<string, unknown> | undefined
-}
-
 async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, init: RestoreBackupInit): Promise<void> {
   const count = await unsentCalls(state, peer, init.queuedCalls === 'drop' ? 'drop' : 'count')
   if (count === 0 || init.queuedCalls !== undefined) return
@@ -182,31 +165,6 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
   const isCovered = ({ role, version }: { role: string; version: number }) =>
     present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
-}
-
-/** A restore must not undo a hold or a limit that the operator has set since the backup. */
-async function keepStops(present: DataPaths, unpacked: DataPaths): Promise<void> {
-  const entries = carriedStops(await readStoredStops(present), await readStoredStops(unpacked))
-  if (entries.length > 0)
-    await closing(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toRecord)))
-}
-
-/** The settings with which an operator allows something. Each is off unless it is true. */
-const consents = ['shareOutput', 'selfUpdate', 'allowPrograms', 'public'] as const
-type Consents = Partial<Record<(typeof consents)[number], boolean>> & { network?: string; http?: { public?: boolean } }
-
-/** A restore must not bring back a consent that the operator has withdrawn since the backup (promise D). */
-async function keepWithdrawals(present: DataPaths, unpacked: DataPaths): Promise<void> {
-  // A later release may have written these files, so all other fields stay as they are.
-  const [mine, theirs] = (await Promise.all([present, unpacked].map(each => jsonIn(each.config)))) as Array<
-    Consents | undefined
-  >
-  if (mine?.network === undefined || theirs === undefined) return
-  const kept = structuredClone(theirs)
-  for (const name of consents) if (kept[name] === true && mine[name] !== true) kept[name] = false
-  if (kept.http?.public === true && mine.http?.public !== true) kept.http.public = false
-  if (!isDeepStrictEqual(kept, theirs))
-    await replaceFile(unpacked.config, Buffer.from(`${JSON.stringify(kept, undefined, 2)}\n`), 0o600)
 }
 
 const replaced = [
@@ -252,7 +210,9 @@ async function replaceFiles(
   // Other volumes, such as kept folders, stay as they are.
   await new FolderVolumes(paths, () => ({})).loosenAll(version)
   for (const name of replaced) {
-    await rename(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
+    // The repetition of a killed restore needs the present settings, so their files never go missing.
+    const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename
+    await setAside(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
     await rename(unpacked[name], paths[name]).catch(unlessMissing)
   }
   for (const each of folders) await fillDataFolder(directoryOf(paths, each), each, never)

@@ -15,6 +15,7 @@ import {
   InstarError,
   toIsoTime,
   unlessMissing,
+  withKept,
   type PeerState,
   type Program
 } from '@instar/core'
@@ -63,6 +64,7 @@ export interface PeerCopy {
 export interface CopyPeerInit {
   readonly config: { readonly network: string }
   readonly directory: DataDirectory
+  readonly serviceConfig: { readonly values: Readonly<Record<string, string>> }
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly driver: Pick<Driver, 'whileClosed'>
   readonly programs: Pick<ProgramDriver, 'backUpDatabases'>
@@ -73,7 +75,8 @@ export interface CopyPeerInit {
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
-  const program = programOf(engine.state)
+  const present = () => withKept(programOf(engine.state), init.serviceConfig.values)
+  const program = present()
   assertNotReplicated(program)
   const from = directory.paths
   // The copy contains the peer's key, so it must not lie in the scratch folder, which a class can read.
@@ -86,7 +89,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
     const roots = init.volumes.roots()
     const finishVolumes = await beginVolumes([...foldersOf(program, 'rolled back'), ...roots], from, to, signal)
     const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupIndex> => {
-      if (!isDeepStrictEqual([programOf(engine.state)?.volumes, init.volumes.roots()], [program?.volumes, roots]))
+      if (!isDeepStrictEqual([present()?.volumes, init.volumes.roots()], [program?.volumes, roots]))
         throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
       const dataFolder = await finishState()
       const volumes = await finishVolumes()

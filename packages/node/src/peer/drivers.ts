@@ -19,6 +19,7 @@ import {
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
 import { monoMs, wallMs } from '../clock.js'
+import { declaredNamesOf } from '../operator/settings/own-values.js'
 import type { Foundation } from './foundation.js'
 
 type Shared = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
@@ -48,7 +49,14 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   const runner = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
-      ...{ parts: paths, databaseWatch, members, containers, history: new ProcessHistory(paths.processes) },
+      declaredNames: () => declaredNamesOf(foundation.engine.state),
+      ...{
+        parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
+        databaseWatch,
+        members,
+        containers,
+        history: new ProcessHistory(paths.processes)
+      },
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,

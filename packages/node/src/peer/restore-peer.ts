@@ -15,7 +15,8 @@ import {
 import { findState } from '@instar/driver'
 import { TrustService } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'
-import { assertNotMixed, assertParts } from '@instar/program'
+import { assertNotMixed, assertParts, FolderVolumes } from '@instar/program'
+import { ConfigFile } from '../operator/settings/config-file.js'
 import { readStateMeta, restoreState } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { dataPaths } from '@instar/disk'
@@ -149,7 +150,9 @@ async function assertComplete(
   tables: TableVerifier
 ): Promise<void> {
   const kept = (await readStateMeta(paths.state, tables))?.kept?.find(each => each.generation === generation)
-  if (kept !== undefined) assertParts(paths, kept.spaces.object)
+  const { values } = await ConfigFile.open(paths.serviceConfig)
+  const { isMarkedKept } = new FolderVolumes(paths, () => values)
+  if (kept !== undefined) assertParts({ ...paths, isMarkedKept }, kept.spaces.object)
 }
 
 async function statesOf({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldState[]> {

@@ -8,6 +8,7 @@ import type { z } from 'zod'
 import { metricsType } from '../metrics/metrics-server.js'
 import { answer, toErrorAnswer, type ErrorAnswer } from './error-answer.js'
 import { streamEvents, type EventStream } from './event-stream.js'
+import { streamExec } from './exec-stream.js'
 import { toOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
 import { releaseOf } from './guard-requests.js'
@@ -48,6 +49,7 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
 
   app.get('/openapi.json', () => toOpenApi(routes, init.instar))
   app.get('/metrics', async (_request, reply) => reply.type(metricsType).send(await init.control.metrics()))
+  app.post('/v1/exec', ({ raw }, reply) => streamExec(init.control, raw, signalOf(reply)))
   app.get('/v1/events', (_request, reply) => {
     if (streams.size >= readersMax)
       throw new InstarError(

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, mkdirSync, openSync, renameSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { closing, toPrintableJson } from '@instar/core'
+import { closing, toPrintableJson, unlessMissing } from '@instar/core'
 import { pino, type Logger } from 'pino'
 
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */
@@ -66,24 +66,47 @@ class LogFile {
 
 const tailBytesMax = 1024 * 1024
 
-/** Returns the last lines of a log, oldest first. Empty if the log does not exist. */
-export async function tailOf(path: string, linesMax: number): Promise<readonly string[]> {
-  const lines = await lastLines(path, linesMax)
-  if (lines.length === linesMax) return lines
-  return [...(await lastLines(beforeLog(path), linesMax - lines.length)), ...lines]
+/** Selects lines of the log. */
+export interface LogQuery {
+  readonly lines: number
+  /** The `next` of an earlier answer. */
+  readonly after?: string | undefined
+  /** A time in ISO 8601, in UTC. */
+  readonly since?: string | undefined
+  readonly process?: string | undefined
 }
 
-async function lastLines(path: string, linesMax: number): Promise<readonly string[]> {
-  const file = await open(path, 'r').catch(() => undefined)
-  if (file === undefined) return []
-  return closing(file, async () => {
-    const { size } = await file.stat()
-    const length = Math.min(size, tailBytesMax)
-    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length)
-    const lines = buffer
-      .toString('utf8')
-      .split('\n')
-      .filter(line => line !== '')
-    return lines.slice(-linesMax)
-  })
+/**
+ * Returns the last lines of a log, oldest first, and the place at which the log goes on. A missing log has no lines.
+ *
+ * @param isMain whether `process` is the main process. Output that names no process then counts too
+ */
+export async function tailOf(
+  path: string,
+  { lines: linesMax, after, since, process }: LogQuery,
+  isMain = false
+): Promise<{ lines: string[]; next: string }> {
+  const isWanted = (line: string): boolean =>
+    (since === undefined || (/"time":"([^"]+)"/.exec(line)?.[1] ?? '') >= since) &&
+    (process === undefined ||
+      line.includes(`"process":"${process}"`) ||
+      (isMain && /^(?!.*"process":).*"stream":/.test(line)))
+  const [inode, offset] = after?.split('.').map(Number) ?? []
+  const found = { lines: new Array<string>(), next: '' }
+  for (const each of [path, beforeLog(path)]) {
+    const file = await open(each, 'r').catch(unlessMissing)
+    if (file === undefined) continue
+    const isLast = await closing(file, async () => {
+      const { size, ino } = await file.stat()
+      found.next ||= `${ino}.${size}`
+      const start = ino === inode ? (offset ?? 0) : (after ?? since ?? process) ? 0 : Math.max(0, size - tailBytesMax)
+      const lines: string[] = []
+      for await (const line of start < size ? file.readLines({ start, end: size - 1 }) : [])
+        if (line.startsWith('{') && isWanted(line) && lines.push(line) > linesMax) lines.shift()
+      found.lines = [...lines, ...found.lines].slice(-linesMax)
+      return ino === inode || start > 0 || found.lines.length === linesMax
+    })
+    if (isLast) break
+  }
+  return found
 }

@@ -1,7 +1,7 @@
 import { defined, downloadWords, encodeTicket } from '@instar/core'
 import type { Rpc } from '@instar/gateway'
 import type { ClassDriver, FaultRecord } from '@instar/host'
-import type { ProgramOutput } from '@instar/program'
+import type { Exec, ExecRequest, ProgramOutput } from '@instar/program'
 import {
   type BundleExchange,
   type AdmissionService,
@@ -19,7 +19,7 @@ import type { GarbageCollection } from './collect-garbage.js'
 import type { PeerCopy } from '../../backup/copy-peer.js'
 import { readNow } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
-import { tailOf } from './log.js'
+import { tailOf, type LogQuery } from './log.js'
 import { type PeerConfiguration, fixedChannelError } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
@@ -106,6 +106,7 @@ export class PeerController {
   readonly #init: PeerControllerInit
   readonly #serviceConfig: ConfigControl
   readonly #upload: BundleUpload
+  #execsCount = 0
 
   constructor(init: PeerControllerInit) {
     this.#init = init
@@ -406,8 +407,27 @@ export class PeerController {
   }
 
   /** Returns the last lines of the peer's log, oldest first. */
-  log(linesMax: number): Promise<readonly string[]> {
-    return tailOf(this.#init.logPath, linesMax)
+  log(query: LogQuery): ReturnType<typeof tailOf> {
+    return tailOf(this.#init.logPath, query, this.#init.programs.processes(query.process)[0]?.isMain)
+  }
+
+  /** Begins the restart of one process, or of the whole service. @throws InstarError `BadInput` */
+  restart(process: string | undefined): Promise<ConfigReport> {
+    return this.#serviceConfig.restart(process)
+  }
+
+  /** Runs a command in the program. Upgrades wait for it from now on. */
+  exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
+    const { programs, engine, log } = this.#init
+    const count = (step: number): void => {
+      if (!this.#init.signal.aborted) engine.input({ fact: 'exec', isRunning: (this.#execsCount += step) > 0 })
+    }
+    count(1)
+    // The arguments can contain secrets.
+    log.info({ process: request.process, command: request.command[0] }, 'the operator runs a command')
+    const starting = programs.exec(request, signal)
+    void Promise.allSettled([starting.then(each => each.exited)]).then(() => count(-1))
+    return starting
   }
 
   /** Begins the peer's shutdown. Must return before connections are closed, so that the caller gets an answer. */

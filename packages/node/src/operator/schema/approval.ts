@@ -9,6 +9,10 @@ export const awaitedApprovalSchema = z
     back: z.string().describe('What a rollback keeps and loses.'),
     includes: z.string().optional().describe('The steps that the installation runs on the data.'),
     skips: z.array(z.int()).optional().describe('The earlier versions that the peer then skips.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe("The plan's warnings, compared with the version that this peer runs."),
     loss: z.string().optional().describe('The data that the installation itself gives up.')
   })
   .describe("Present while the version waits for this operator's approval.")

@@ -4,7 +4,7 @@ import * as requests from './requests.js'
 import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
 import { historySchema, overviewSchema, rollOutSchema } from './roll-out.js'
-import { configChangeSchema, configReportSchema } from './service-config.js'
+import { configChangeSchema, configReportSchema, restartSchema } from './service-config.js'
 import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } from './status.js'
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
 import { whySchema } from './why.js'
@@ -25,6 +25,7 @@ export const components = {
   PolicyChange: policyChangeSchema,
   ConfigChange: configChangeSchema,
   ConfigReport: configReportSchema,
+  Restart: restartSchema,
   TimerList: timerListSchema,
   TimerTarget: timerTargetSchema,
   TimersCleared: timersClearedSchema,

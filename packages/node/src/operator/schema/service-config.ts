@@ -1,9 +1,9 @@
 import { grantPattern } from '@instar/core'
 import * as z from 'zod'
 
-/** The name of a configuration value. With a prefix, the value binds a volume or an endpoint of a program, or grants a request. */
+/** The name of a configuration value. With a prefix, the value is a binding, a grant or another setting of a program. */
 export const configNamePattern = new RegExp(
-  String.raw`^(?:(?:folder|database|endpoint|port)\.)?[A-Za-z]\w{0,63}$|${grantPattern.source}`
+  String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantPattern.source}`
 )
 /** The maximum length of a configuration value, large enough for a certificate chain. */
 export const configCharactersMax = 64 * 1024
@@ -23,9 +23,12 @@ export const configReportSchema = z.object({
   unread: z
     .array(z.string())
     .optional()
-    .describe('The names in this change that the running code does not read. Absent if none are known.'),
+    .describe('The names in this change that the running version does not mention. Absent if none are known.'),
+  hasFailed: z.literal(true).optional().describe('Set if `pending` describes a start that has failed.'),
   pending: z.string().optional().describe('Why the service does not use the stored values yet. Absent if it does.')
 })
+
+export const restartSchema = z.strictObject({ process: z.string().optional().describe('Absent: the whole service.') })
 
 /** A change of the service's configuration. All its parts take effect together. */
 export type ConfigChange = z.infer<typeof configChangeSchema>

@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, foldersOf, requiredConfigOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
+import { defined, requiredConfigOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
-import { endpointBoundBy, type FolderVolumes } from '@instar/program'
+import { endpointBoundBy, type FolderVolumes, type ProgramDriver } from '@instar/program'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
@@ -11,13 +11,16 @@ import { readNow } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
 import type { ConfigFile } from './config-file.js'
+import { assertPathsUsable, isMentioned } from './own-values.js'
+import { assertKnownToPrevious } from './stored-config.js'
 
 export interface ConfigControlInit {
   readonly serviceConfig: ConfigFile
   readonly engine: Engine
   readonly driver: Driver
   readonly endpoints: Pick<EndpointListeners, 'assertBindable' | 'status'>
-  readonly volumes: Pick<FolderVolumes, 'assertBindable'>
+  readonly volumes: Pick<FolderVolumes, 'assertBindable' | 'closedFolders'>
+  readonly programs: Pick<ProgramDriver, 'markForRestart' | 'exec' | 'processes'>
   readonly events: PeerEvents
   readonly log: Logger
   /** Aborted when the peer stops. */
@@ -37,10 +40,10 @@ export class ConfigControl {
   }
 
   report(): ConfigReport {
-    return {
-      names: this.#init.serviceConfig.names(),
-      ...defined({ pending: whyPending(this.#init.engine.state) })
-    }
+    const { state } = this.#init.engine
+    const pending = whyPending(state)
+    const hasFailed = (pending !== undefined && pending === wholeWords(state.host.lastError)) || undefined
+    return { names: this.#init.serviceConfig.names(), ...defined({ pending, hasFailed }) }
   }
 
   async change(change: ConfigChange): Promise<ConfigReport> {
@@ -49,12 +52,25 @@ export class ConfigControl {
     return { ...this.report(), ...defined({ unread: unread.length === 0 ? undefined : unread }) }
   }
 
+  /** Restarts one process or the whole service, in the same way as for a changed value. @throws InstarError BadInput */
+  async restart(process: string | undefined): Promise<ConfigReport> {
+    const { programs, engine, log } = this.#init
+    if (engine.state.isWithoutService)
+      throw new InstarError('BadInput', 'This peer runs no service, so nothing can restart.')
+    programs.markForRestart(process)
+    log.info({ process }, 'the operator has asked for a restart')
+    engine.input({ fact: 'configChanged' })
+    await engine.settled()
+    return this.report()
+  }
+
   /** Validates and stores a configuration change. Returns the names of any newly set values that the running code does not read. */
   async #store(change: ConfigChange): Promise<string[]> {
     const { serviceConfig, driver, log, engine, endpoints } = this.#init
     const values = serviceConfig.after(change)
-    this.#init.volumes.assertBindable(values)
-    const folders = foldersOf(engine.state.host.plan?.object.program).map(name => `folder.${name}`)
+    const kinds = Object.keys(change.set ?? {}).map(name => [name.replace(/\..*|^\w+$/, ''), true] as const)
+    assertKnownToPrevious(engine.state.update.launch.trial?.previous, Object.fromEntries(kinds))
+    assertPathsUsable(change.set ?? {}, values, this.#init.volumes)
     const flaw = await driver.checkConfig(values)
     if (flaw !== undefined)
       throw new InstarError(
@@ -67,7 +83,8 @@ export class ConfigControl {
     const awaited = later.flatMap(({ needs, program }) => [...(needs?.config ?? []), ...requiredConfigOf(program)])
     const unread = (await driver.unreadConfig(values))
       .filter(name => !declared.some(each => each.name === endpointBoundBy(name)))
-      .filter(name => Object.hasOwn(change.set ?? {}, name) && ![...folders, ...awaited].includes(name))
+      .filter(name => Object.hasOwn(change.set ?? {}, name) && !awaited.includes(name))
+      .filter(name => !isMentioned(name, engine.state.host.plan?.object.program))
     if (change.dryRun === true || isDeepStrictEqual(values, serviceConfig.values)) return unread
     await serviceConfig.write(values)
     log.info({ set: Object.keys(change.set ?? {}), unset: change.unset }, 'the operator has changed the configuration')
@@ -98,7 +115,7 @@ export function configProblem(state: Readonly<PeerState>): string | undefined {
 function whyPending(state: Readonly<PeerState>): string | undefined {
   const { host } = state
   if (host.status === 'up' && host.plan?.configChanges === host.configChanges) return undefined
-  if (host.switching !== undefined) return 'A new host process is starting.'
+  if (host.switching !== undefined) return 'The service is restarting.'
   const limit = limitGate(state, 'restart', readNow())
   if (host.status === 'up' && host.lastError === undefined && !limit.open)
     return `It restarts with the new values when its group allows that: ${wholeWords(limit.why)}.`

@@ -47,7 +47,8 @@ export class ConfigFile {
         `${unknown} is not set at this peer: \`instar service config\` shows the names.`
       )
     bindingsIn(set)
-    const grant = Object.keys(set).find(name => name.startsWith('grant.') && set[name] !== 'yes')
+    if ('kept.data' in set) throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
+    const grant = Object.keys(set).find(name => /^(grant|kept)\./.test(name) && set[name] !== 'yes')
     if (grant !== undefined)
       throw new InstarError('BadInput', `${grant} can only be yes: to withdraw it, use --remove.`)
     for (const [name, value] of Object.entries(set))

@@ -2,11 +2,12 @@ import { mkdir } from 'node:fs/promises'
 import { grantPattern, InstarError, maybeParseJson } from '@instar/core'
 import { dataPaths, isThere, realPathOf } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
-import { adoptDirectory, boundFolders, ContainerFiles, FolderVolumes, isShifted } from '@instar/program'
+import { adoptDirectory, boundFolders, ContainerFiles, FolderVolumes, isShifted, ownMountsOf } from '@instar/program'
 import { textOf } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
 import { keyFoldersOf } from './key-folders.js'
+import { assertPathsUsable } from './own-values.js'
 import { withSettings, type StoredConfig } from './stored-config.js'
 
 /**
@@ -30,7 +31,11 @@ export async function configBeforeStart(dataDirectory: string, change?: ConfigCh
   try {
     const file = await ConfigFile.open(paths.serviceConfig)
     const values = file.after(change ?? {})
-    new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values).assertBindable(values)
+    assertPathsUsable(
+      change?.set ?? {},
+      values,
+      new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values)
+    )
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
   } finally {
@@ -85,12 +90,12 @@ export async function grantedPaths(
     settings.filter(each => /^sandbox[.=]/.test(each))
   )
   const granted = sandbox || {}
-  const requests = (await ConfigFile.open(dataPaths(dataDirectory).serviceConfig))
-    .names()
-    .flatMap(name => grantPattern.exec(name)?.[2] ?? [])
+  const { values } = await ConfigFile.open(dataPaths(dataDirectory).serviceConfig)
+  const mounted = (isWritable: boolean) =>
+    ownMountsOf(values).flatMap(each => (each.isWritable === isWritable ? each.from : []))
   return {
-    read: granted.read ?? [],
-    write: granted.write ?? [],
-    devices: requests.filter(each => each.startsWith('/'))
+    read: [...(granted.read ?? []), ...mounted(false)],
+    write: [...(granted.write ?? []), ...mounted(true)],
+    devices: Object.keys(values).flatMap(name => grantPattern.exec(name)?.[2]?.match(/^\/.*/) ?? [])
   }
 }

@@ -28,7 +28,9 @@ const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host 
 export const addedSettings: readonly Feature[] = [
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
-  { field: 'replay', since: '0.4.0' }
+  { field: 'replay', since: '0.4.0' },
+  // These begin the names of values in `service-config.json`.
+  ...['env', 'grant', 'kept', 'mount'].map(field => ({ field, since: '0.4.0' }))
 ]
 
 type Warn = (warning: string) => void

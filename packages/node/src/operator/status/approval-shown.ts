@@ -1,6 +1,8 @@
 import {
   chainIdPrefix,
+  classAt,
   defined,
+  programWarnings,
   stepPlanOf,
   stepWords,
   downtimeGate,
@@ -50,6 +52,9 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
     ...(steps.length === 0 ? [] : [stepWords(steps)])
   ]
   const includes = migrations.join(', then ') || undefined
+  const warnings = lineage
+    ? programWarnings(classAt(log, lineage, state.running).upgrade.program, upgrade?.program)
+    : []
   const loss = snapshotRevertOf(state, version)?.effect
   return {
     chainId,
@@ -57,6 +62,7 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
     pause,
     back: loss === undefined ? (back ?? '') : 'no rollback brings the newer writes back',
     ...(skips.length > 0 && { skips }),
+    ...(warnings.length > 0 && { warnings }),
     ...defined({ includes, loss })
   }
 }

@@ -6,6 +6,7 @@ import type { StateSize } from '../../storage/state-size.js'
 import type { Driver, StateRehearsalProgress, StageDetail } from '@instar/driver'
 import type { Launcher } from '@instar/sandbox'
 import { type Watchdog, storeOf, type FolderVolumes, type ProgramDriver } from '@instar/program'
+import { overrideWarnings } from '../settings/own-values.js'
 import {
   type AdmissionService,
   type Credentials,
@@ -118,6 +119,7 @@ export class StatusReporter {
       ...sandboxWarnings(init.whyNoSandbox),
       ...upgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
       ...init.programs.warnings,
+      ...overrideWarnings(engine.state, init.serviceConfig.values),
       ...sharedDatabaseWarnings(init.serviceConfig.values)
     ]
     const installation = installationProblem() ?? init.unreadable.problem()

@@ -60,6 +60,7 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   policy: ['/v1/policy', undefined, 'policy'],
   config: ['/v1/config', undefined, 'config'],
   changeConfig: ['/v1/config', { set: { KEY: 'value' } }, 'changeConfig'],
+  restart: ['/v1/restart', {}, 'restart'],
   timers: ['/v1/timers?limit=5', undefined, 'timers 5'],
   clearTimers: ['/v1/clear-timers', { version: 2 }, 'clearTimers {"version":2}'],
   queuedCalls: ['/v1/outbox?limit=5&peer=other', undefined, 'queuedCalls 5 other'],

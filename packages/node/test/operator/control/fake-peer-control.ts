@@ -321,9 +321,14 @@ export function createFakePeerControl(): FakePeerControl {
       note(`call ${JSON.stringify(request)}`)
       return { result: { contains: [true] }, peer: '12D3KooWother', version: 2, durationMs: 1.5 }
     },
-    async log(linesMax) {
+    async restart() {
+      note('restart')
+      return { names: [] }
+    },
+    exec: () => Promise.reject(new Error('the fake has no program')),
+    async log({ lines: linesMax }) {
       note(`log ${linesMax}`)
-      return ['one', 'two']
+      return { lines: ['one', 'two'], next: '1.1' }
     },
     stop: () => note('stop'),
     subscribe(listener) {

@@ -100,8 +100,17 @@ export const observeRoutes: readonly ControlRoute[] = [
     path: '/v1/log',
     name: 'log',
     summary: "The last lines of the peer's log, oldest first.",
-    query: z.object({ lines: z.coerce.number().int().min(1).max(10_000).default(100) }),
+    query: z.object({
+      lines: z.coerce.number().int().min(1).max(10_000).default(100),
+      after: z
+        .string()
+        .regex(/^\d+\.\d+$/)
+        .optional()
+        .describe('The `next` of an earlier answer.'),
+      since: z.iso.datetime().optional(),
+      process: z.string().optional()
+    }),
     answer: 'Log',
-    handle: async (control, { query }) => ({ lines: await control.log(query.lines) })
+    handle: (control, { query }) => control.log(query)
   })
 ]

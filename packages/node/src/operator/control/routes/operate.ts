@@ -73,6 +73,15 @@ export const operateRoutes: readonly ControlRoute[] = [
     handle: (control, { body }) => control.changeConfig(body)
   }),
   defineRoute({
+    method: 'POST',
+    path: '/v1/restart',
+    name: 'restart',
+    summary: 'Begin the restart of one process, or of the service. It is over when `GET /v1/config` has no `pending`.',
+    body: 'Restart',
+    answer: 'ConfigReport',
+    handle: (control, { body }) => control.restart(body.process)
+  }),
+  defineRoute({
     method: 'GET',
     path: '/v1/timers',
     name: 'timers',

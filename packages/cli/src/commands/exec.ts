@@ -1,0 +1,73 @@
+import { createInterface } from 'node:readline'
+import { PassThrough, type Writable } from 'node:stream'
+import { InstarError, invariant } from '@instar/core'
+import type { ExecOutput } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+
+export function addExec(program: Command): void {
+  program
+    .command('exec')
+    .usage('[options] [process] -- <command...>')
+    .argument('<words...>', 'the process (default: the main one), then -- and the command')
+    .description(
+      "Runs a command with the files, user, volumes, variables and network of a process, and exits with that command's code. The command gets your input, and a terminal if you are at one. If the program is down, only the processes that this one depends on start. An upgrade waits for the command until its deadline. A repair, a revert, a rollback or a restart ends it."
+    )
+    .without('--timeout')
+    .examples('instar exec -- sh', 'instar exec db -- psql -U postgres < dump.sql')
+    .run(async (io, words: string[], options: PeerOptions) => {
+      // Commander drops the first --.
+      const { rawArgs } = program as unknown as { rawArgs: string[] }
+      const command = rawArgs.includes('--') ? rawArgs.slice(rawArgs.indexOf('--') + 1) : words.slice(1)
+      if (command.length === 0 || words.length > command.length + 1)
+        throw new InstarError(
+          'BadInput',
+          'Write at most one process, then -- and the command: instar exec db -- ls -l.'
+        )
+      const request = { command, process: words.length > command.length ? words[0] : undefined }
+      const { code, message } = await withPeer(options, io, client => exec(client, request, io), 'endless')
+      if (code === undefined) throw new InstarError('Stopped', 'The peer has stopped, and the command with it.')
+      if (message !== undefined) io.err(`instar: ${message}`)
+      io.exit(code)
+    })
+}
+
+/** Returns the last line of the answer, once all output is written. */
+async function exec(client: ControlClient, request: object, { streams }: Io): Promise<ExecOutput> {
+  invariant(streams !== undefined, 'instar exec has a process of its own')
+  const { stdin, stdout, stderr } = streams
+  const hasTerminal = stdin.isTTY && stdout.isTTY
+  const size = () => (hasTerminal ? { terminal: { columns: stdout.columns, rows: stdout.rows } } : {})
+  const lines = new PassThrough().on('drain', () => stdin.resume())
+  const send = (line: object): boolean => lines.writableEnded || lines.write(`${JSON.stringify(line)}\n`)
+  send({ ...request, ...size() })
+  const answer = await client.exec(lines).catch((thrown: unknown) => {
+    lines.end()
+    throw thrown
+  })
+  // Until here, Ctrl-C must end the wait for a switch.
+  if (hasTerminal) stdin.setRawMode(true)
+  stdout.on('resize', () => send(size()))
+  stdin
+    .on('data', (chunk: Buffer) => send({ stdin: chunk.toString('base64') }) || stdin.pause())
+    .on('end', () => lines.end())
+  let last: ExecOutput = {}
+  try {
+    for await (const line of createInterface({ input: answer })) {
+      last = JSON.parse(line) as ExecOutput
+      await Promise.all([write(stdout, last.stdout), write(stderr, last.stderr)])
+    }
+  } catch {
+    // The connection has ended. The caller reports the missing exit code.
+  }
+  if (hasTerminal) stdin.setRawMode(false)
+  stdin.destroy()
+  return last
+}
+
+async function write(stream: Writable, base64: string | undefined): Promise<void> {
+  if (base64 !== undefined) await new Promise(resolve => stream.write(base64, 'base64', resolve))
+}

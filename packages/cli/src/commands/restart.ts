@@ -1,0 +1,28 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
+import type { PeerOptions } from '../options/global.js'
+
+export function addRestart(program: Command): void {
+  program
+    .command('restart')
+    .argument('[process]', 'the process to restart (default: all)')
+    .description(
+      'Stops the service or one of its processes, starts it again, and waits until it is ready. Callers wait as they do during an upgrade. In a group, the peer first waits for its turn.'
+    )
+    .timeout('10m')
+    .examples('instar restart', 'instar restart worker')
+    .run((io, process: string | undefined, options: PeerOptions) =>
+      withPeer(options, io, async client => {
+        let shown = ''
+        for (let report = await client.restart(process); report.pending !== undefined; report = await client.config()) {
+          if (report.hasFailed)
+            throw new CheckFailed(`The restart has failed, and the peer keeps trying. ${report.pending}`)
+          if (report.pending !== shown) io.line((shown = report.pending))
+          await delay(100)
+        }
+        io.result({ restarted: true, process }, () => `Restarted ${process ?? 'the service'}.`)
+      })
+    )
+}

@@ -1,0 +1,77 @@
+// A restore never reopens what the operator has closed. So an existing peer keeps all its own settings, and those values that say what
+// the service and its callers may reach. The other values return with the data, which may depend on them.
+
+import { existsSync } from 'node:fs'
+import { copyFile, readFile } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
+import { carriedStops, closing, maybeParseJson, unlessMissing } from '@instar/core'
+import { replaceFile, type DataPaths } from '@instar/disk'
+import { toRecord } from '../engine/engine.js'
+import { readStoredStops } from '../engine/stored-stops.js'
+import { Journal } from '../storage/journal.js'
+import type { BackupIndex } from './copy-peer.js'
+
+/** The names of the settings and values in which a backup differs from the present peer. */
+export interface SettingDifferences {
+  readonly staying: readonly string[]
+  readonly returning: readonly string[]
+  /** One sentence for each volume that returns to another folder. */
+  readonly rebound: readonly string[]
+}
+
+/** Writes the settings that stay into an unpacked backup. Also returns the volumes to restore, which lack those that are kept by now. */
+export async function mergeSettings(
+  present: DataPaths,
+  unpacked: DataPaths,
+  { volumes: all = [] }: BackupIndex
+): Promise<SettingDifferences & Pick<BackupIndex, 'volumes'>> {
+  const [settings, oldSettings] = [await jsonIn(present.config), await jsonIn(unpacked.config)]
+  if (settings?.['network'] === undefined)
+    return { staying: await keepPolicy(present, unpacked), returning: [], rebound: [] }
+  const [values = {}, old = {}] = [await jsonIn(present.serviceConfig), await jsonIn(unpacked.serviceConfig)]
+  const volumes = all.filter(each => values[`kept.${each.volume}`] === undefined)
+  const stays = (name: string): boolean =>
+    name.startsWith('folder.')
+      ? !volumes.some(each => name === `folder.${each.volume}`)
+      : /^(endpoint|port|grant|mount|kept)\./.test(name)
+  const { true: staying = [], false: returning = [] } = Object.groupBy(
+    differences(values, old),
+    name => `${stays(name)}`
+  )
+  const merged = { ...old, ...Object.fromEntries(staying.map(name => [name, values[name]])) }
+  await replaceFile(unpacked.serviceConfig, `${JSON.stringify(merged, undefined, 2)}\n`, 0o600)
+  for (const name of ['config', 'sandboxed'] as const)
+    if (existsSync(present[name])) await copyFile(present[name], unpacked[name])
+  const place = (path: unknown): string => (typeof path === 'string' ? path : "the peer's directory")
+  const rebound = returning
+    .filter(name => name.startsWith('folder.'))
+    .map(name => `${name} returns from ${place(values[name])} to ${place(old[name])}.`)
+  const own = [...differences(settings, oldSettings), ...(await keepPolicy(present, unpacked))]
+  return { volumes, staying: [...own, ...staying], returning, rebound }
+}
+
+/** Writes the present holds and policy into the journal of a backup. Returns the names of the rules that differ. */
+async function keepPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
+  const old = await readStoredStops(unpacked)
+  const entries = carriedStops(await readStoredStops(present), old)
+  if (entries.length > 0)
+    await closing(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toRecord)))
+  const [before, after = before] = [old.journal, entries].map(list => list.findLast(each => each.type === 'policy'))
+  return differences({ policy: before?.set }, { policy: after?.set })
+}
+
+/** Returns the object in a file. Undefined if the file is missing or damaged. A later release may have written it, so no schema applies. */
+export async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
+  return maybeParseJson((await readFile(path, 'utf8').catch(unlessMissing)) ?? '') as
+    | Record<string, unknown>
+    | undefined
+}
+
+function differences(one: object = {}, other: object = {}): string[] {
+  return Object.keys({ ...one, ...other }).flatMap(name => {
+    const pair = [one, other].map((each): unknown => Reflect.get(each, name))
+    if (pair.every(each => each === undefined || each?.constructor === Object))
+      return differences(...(pair as object[])).map(inner => `${name}.${inner}`)
+    return isDeepStrictEqual(pair[0], pair[1]) ? [] : name
+  })
+}

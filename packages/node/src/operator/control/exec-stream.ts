@@ -1,0 +1,58 @@
+// The route of `instar exec`. Both bodies are lines of JSON, and flow at the same time. The first line of the request is the command.
+
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { PassThrough, type Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { InstarError, maybeParseJson } from '@instar/core'
+import * as z from 'zod'
+import type { PeerControl } from './peer-control.js'
+
+const size = z.object({ columns: z.int().min(0).max(9999), rows: z.int().min(0).max(9999) })
+const requestSchema = z.object({
+  process: z.string().optional(),
+  command: z.array(z.string()).min(1),
+  terminal: size.optional()
+})
+const inputSchema = z.object({ stdin: z.string().optional(), terminal: size.optional() })
+
+/** One line of the answer. The output is in base64, and the last line has the exit code. */
+export interface ExecOutput {
+  readonly stdout?: string
+  readonly stderr?: string
+  readonly code?: number
+  readonly message?: string
+}
+
+/** Starts the command of a request, and returns the body of the answer. A slow reader slows its writer, in both directions. */
+export async function streamExec(control: PeerControl, body: Readable, signal: AbortSignal): Promise<Readable> {
+  const lines = createInterface({ input: body })
+    .on('error', () => undefined)
+    [Symbol.asyncIterator]()
+  const request = requestSchema.safeParse(maybeParseJson(String((await lines.next()).value))).data
+  if (request === undefined)
+    throw new InstarError('BadInput', 'The first line must be JSON such as {"command":["ls"]}.')
+  const { streams, resize, exited } = await control.exec(request, signal)
+  async function* input(): AsyncGenerator<Buffer> {
+    for await (const line of lines) {
+      const { stdin, terminal } = inputSchema.parse(JSON.parse(line))
+      if (terminal !== undefined) resize(terminal)
+      if (stdin !== undefined) yield Buffer.from(stdin, 'base64')
+    }
+  }
+  // A command need not read its input.
+  if (streams.stdin) pipeline(input, streams.stdin).catch(() => undefined)
+  const answer = new PassThrough()
+  // The first line says that the command has started.
+  answer.write('{}\n')
+  // While unread input blocks the connection, only a write shows that the caller has left.
+  const beat = setInterval(() => answer.writableLength > 0 || answer.write('{}\n'), 1000)
+  void exited.then(() => clearInterval(beat))
+  const outputs = (['stdout', 'stderr'] as const).map(async name => {
+    for await (const chunk of (streams[name] ?? []) as AsyncIterable<Buffer>)
+      if (!answer.write(`${JSON.stringify({ [name]: chunk.toString('base64') })}\n`))
+        await once(answer, 'drain', { signal })
+  })
+  void Promise.allSettled(outputs).then(async () => answer.end(`${JSON.stringify(await exited)}\n`))
+  return answer
+}
