@@ -42,13 +42,12 @@ test('a restore brings back no consent that the operator has withdrawn since the
     await peer.stop()
     await peer.start({ words: settings.flatMap(each => ['--set', each]) })
   }
-  await restart('shareOutput=true', 'public=true', 'archive=true')
+  await restart('shareOutput=true', 'public=true', 'sandbox=false')
   await backUp(peer)
-  await restart('shareOutput=', 'public=false', 'archive=')
+  await restart('shareOutput=', 'public=false', 'sandbox=', 'archive=true')
   await peer.stop()
   await restore(peer)
-  expect(JSON.parse(await readFile(join(peer.dataDirectory, 'config.json'), 'utf8'))).toMatchObject({
-    ...{ shareOutput: false, public: false },
-    ...{ allowPrograms: true, archive: true }
-  })
+  const config = await readFile(join(peer.dataDirectory, 'config.json'), 'utf8')
+  expect(JSON.parse(config)).toMatchObject({ public: false, allowPrograms: true, archive: true })
+  expect(config).not.toMatch(/shareOutput|sandbox/)
 })

@@ -111,6 +111,7 @@ const rows: readonly Row[] = [
   { line: 'status', before: startPeer, effect: prints(/v1/), refuses: ['--check --watch', `${timeout} --watch`] },
   { line: 'why', effect: prints(/runs version 1/) },
   { line: 'log --check', effect: prints(/intact/), refuses: ['--limit 1'] },
+  { line: 'restart', effect: prints(/Restarted/) },
   { line: 'open', effect: prints(/http:/) },
   { line: 'network show', effect: prints(/Genesis/) },
   { line: 'ticket --json', effect: prints(/^\{"ticket":"[^"]+"\}/), refuses: ['--expires 1d', '--trust-clock'] },
@@ -218,8 +219,9 @@ const leavesOf = (parent: Node, path = ''): Array<{ path: string; options: Node[
 const commands = leavesOf(program)
 const commandOf = (line: string) => commands.find(({ path }) => `${line} `.startsWith(path))!
 
-test("the table has a row for every command but the one that changes the machine's users, which test/systemd runs", () => {
+test("the table has a row for every command but those that need a program or change the machine's users", () => {
   expect(commands.filter(each => !rows.some(({ line }) => commandOf(line) === each)).map(each => each.path)).toEqual([
+    'exec ',
     'service shift-ids '
   ])
 })

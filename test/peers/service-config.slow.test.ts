@@ -41,7 +41,7 @@ test('a service waits for its secret, gets a new one without a failed call, and 
   await expect(object.leak()).rejects.toThrow('cannot reach [SMTP_URL]')
 
   expect((await config(['--set', 'SMPT_URL'], 'misspelled')).out).toContain(
-    'Stored SMPT_URL. The running version does not read SMPT_URL.'
+    'Stored SMPT_URL. The running version does not mention SMPT_URL.'
   )
 
   const shown = JSON.stringify([await peer.status(), await peer.control.why(), peer.output])

@@ -103,8 +103,11 @@ test('a renamed volume keeps its data, and a backup restores the volumes and roo
     return author.succeed(`release compose.yaml ${words}`)
   }
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
-  const plan = await release(['./files:/data', './cache:/cache'], `${quickly} --volume cache:kept`)
-  expect(plan).toMatch(/no\s+longer\s+has\s+the\s+volume\s+uploads/)
+  const plan = await release(
+    ['./files:/data', './cache:/cache'],
+    `${quickly} --volume cache:kept --had files=none --had cache=none`
+  )
+  expect(plan).toMatch(/no\s+longer\s+sees[^.]*uploads/)
   expect(await look(peer)).toBe('v2, web - -, db old old')
   await write(peer, 'new')
   await release(['./uploads:/data', './cache:/cache'], '--yes --stable 1h --no-wait')

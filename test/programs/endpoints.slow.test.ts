@@ -48,7 +48,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   expect(await author.fail(2, `${set}raw=${new URL(peer.httpUrl).port}`)).toContain('EADDRINUSE')
   expect(await author.fail(2, `${set}port=${at.raw}`)).toContain('peer start --http')
   for (const [name, port] of Object.entries(at))
-    expect(await author.succeed(`${set}${name}=${port}`)).not.toContain('does not read')
+    expect(await author.succeed(`${set}${name}=${port}`)).not.toContain('does not mention')
   await expect.poll(async () => (await peer.control.config()).pending, { timeout }).toBeUndefined()
   const admin = (headers = {}) => fetch(`http://127.0.0.1:${at.admin}`, { headers })
   const answers = async () =>

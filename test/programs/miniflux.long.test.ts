@@ -51,7 +51,7 @@ test(
     expect(await outcome).toMatch(/ended with code.*missed \d+ probes.*process miniflux/s)
     await expect.poll(running, patiently).toEqual([1, 1])
     expect(await servers[first]!.run('instar log --limit 200')).toMatch(
-      /"source":"migration".*Running database migrations.*current_version=1\d\d/
+      /migration \| .*Running database migrations.*current_version=1\d\d/
     )
     expect(await states()).toEqual(Array(2).fill('2.2.6, 2 unread articles'))
 

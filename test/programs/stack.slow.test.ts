@@ -49,7 +49,7 @@ test(
     await peer.until('has rolled back', ({ running }) => running.version === 1)
     expect(await http(peer, '/starts')).toBe(11)
     expect(await author.succeed('why')).toMatch(/the process worker of v2 failed .*\n {2}worker 2 waits/)
-    expect(await author.succeed('log')).toContain('worker: worker 2 waits')
+    expect(await author.succeed('log worker')).toContain('worker | worker 2 waits')
 
     const before = { web: await web(), worker: await worker() }
     process.kill(before.worker!, 'SIGKILL')

@@ -11,7 +11,7 @@ import { commandsOf } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/wordpress.md'), 'utf8')
-const [create, configure, start, release] = commandsOf(page).map(each => each.command)
+const [create, configure, start, release, ...daily] = commandsOf(page).map(each => each.command)
 const tools = needs('root', 'network namespaces', 'crun', 'pasta', 'docker-compose', 'the files of .ci/fetch-software')
 
 test(
@@ -50,6 +50,11 @@ test(
     await run('instar halt 2 --local --yes')
     await runs(1)
     expect(await get('state.php')).toBe(before)
+
+    expect(await run(daily.map(each => `${each} < /dev/null`).join(' && '))).toMatch(/ db \| .*ready for connections/)
+    expect(await get('wp-login.php', '-i -d log=admin -d pwd=change-me')).toContain('wordpress_logged_in')
+    expect(await get('state.php')).toMatch(/ 64M$/)
+    expect(readFileSync(join(folder, 'dump.sql'), 'utf8')).toMatch(/'Diary'.*Dump completed/s)
   }
 )
 
@@ -70,6 +75,7 @@ const mariadb = {
 }
 
 const wordpress = {
+  'usr/bin/php': '#!/bin/sh\nexec php8.4 "$@"',
   start: `#!/bin/sh -e
     cp -r --update=none /usr/share/wordpress/. /var/www/html; chown -R web /var/www/html
     exec apache2 -f /apache.conf -D FOREGROUND`,
@@ -84,7 +90,7 @@ const wordpress = {
     define('DB_NAME', 'wordpress'); define('WP_HTTP_BLOCK_EXTERNAL', true); $table_prefix = 'wp_';
     require ABSPATH . 'wp-settings.php';`,
   'usr/share/wordpress/state.php': `<?php require 'wp-load.php';
-    printf('%s %s %s uploads:%d apache:%d', $wp_version, get_option('db_version'), get_option('blogname'), is_writable('wp-content'), is_writable('/apache.conf'));`
+    printf('%s %s %s uploads:%d apache:%d %s', $wp_version, get_option('db_version'), get_option('blogname'), is_writable('wp-content'), is_writable('/apache.conf'), ini_get('upload_max_filesize'));`
 }
 
 async function writeImages(folder: string): Promise<void> {

@@ -82,7 +82,7 @@ describe('a program', () => {
     await peer.stop()
     await peer.start({ words: ['--set', 'programLimits.cpus='] })
     const { run } = await (await connect()).list({})
-    expect(await instar('log')).toMatch(new RegExp(`"version":1,"source":"program".*release first began run ${run}`))
+    expect(await instar('log')).toMatch(new RegExp(`main [|] .*release first began run ${run}`))
     expect(await instar('status')).toMatch(
       /programs memory limit 1536 MiB NOT enforced \(.*cgroup.*\), no processor limit/
     )
