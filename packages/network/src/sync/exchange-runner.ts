@@ -1,7 +1,9 @@
 import { InstarError, messageOf, shortPeer } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Connection, Stream } from '@libp2p/interface'
+import pLimit, { type LimitFunction } from 'p-limit'
 import type { Logger } from 'pino'
+import { withTimeout } from '@instar/rpc'
 import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { AddressNews } from './address-news.js'
@@ -27,12 +29,6 @@ export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' 
 /** An operator waits for this answer. */
 const outputTimeoutMs = 4000
 
-/** The number of running exchanges, and the exchanges that wait for a slot. */
-interface Slots {
-  active: number
-  readonly queue: Array<() => void>
-}
-
 interface Pulling {
   readonly done: Promise<Heads>
   again: Promise<Heads> | undefined
@@ -46,10 +42,7 @@ export class ExchangeRunner {
    * Admitted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
    * take all other peers for silent, and upgrade before its turn.
    */
-  readonly #slots: Record<'admitted' | 'others', Slots> = {
-    admitted: { active: 0, queue: [] },
-    others: { active: 0, queue: [] }
-  }
+  readonly #slots: Record<'admitted' | 'others', LimitFunction>
   readonly #stopped = new AbortController()
   readonly #exchange: ExchangeInit
   readonly #messageTimeoutMs: number
@@ -61,6 +54,7 @@ export class ExchangeRunner {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
     this.#messageTimeoutMs = init.messageTimeoutMs ?? this.#limits.messageMs
+    this.#slots = { admitted: pLimit(this.#limits.pullsMax), others: pLimit(this.#limits.pullsMax) }
     this.#exchange = {
       ...init,
       addresses: new AddressNews(),
@@ -96,7 +90,6 @@ export class ExchangeRunner {
 
   async stop(): Promise<void> {
     this.#stopped.abort()
-    for (const { queue } of Object.values(this.#slots)) for (const proceed of queue.splice(0)) proceed()
     await Promise.allSettled([...this.#pulling.values()].map(each => each.again ?? each.done))
   }
 
@@ -133,15 +126,8 @@ export class ExchangeRunner {
 
   /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
   pullFromCopies(peer: string): void {
-    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
-    const exchange = async (stream: Stream): Promise<void> => {
-      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
-      await pull(this.#exchange, frames, peer).catch((thrown: unknown) => {
-        stream.abort(thrown as Error)
-        throw thrown
-      })
-      frames.close()
-    }
+    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
+    const exchange = (stream: Stream) => this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
     this.#init.overlay
       .openStreams(peer, syncProtocol, { signal: limit })
       .then(streams => Promise.all(streams.map(exchange)))
@@ -150,15 +136,9 @@ export class ExchangeRunner {
 
   /** Returns the details that a peer gives to this one. Connects to it first if needed. Rejects if the peer does not answer soon. */
   async askForDetails(peer: string): Promise<Details> {
-    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(outputTimeoutMs)])
+    const signal = withTimeout(this.#stopped.signal, outputTimeoutMs)
     const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal })
-    const frames = new Frames(stream, this.#messageTimeoutMs, signal)
-    const details = await askDetails(this.#exchange, frames, peer).catch((thrown: unknown) => {
-      stream.abort(thrown as Error)
-      throw thrown
-    })
-    frames.close()
-    return details
+    return this.#converse(stream, signal, frames => askDetails(this.#exchange, frames, peer))
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
@@ -169,7 +149,8 @@ export class ExchangeRunner {
   }
 
   #begin(peer: string, tried: Set<string>): Promise<Heads> {
-    const done = this.#run(peer).finally(() => this.#pulling.delete(peer))
+    const inSlot = this.#slots[this.isAdmitted(peer) ? 'admitted' : 'others']
+    const done = inSlot(() => this.#run(peer)).finally(() => this.#pulling.delete(peer))
     this.#pulling.set(peer, { done, again: undefined })
     done.catch(() => this.#askAnother(tried))
     return done
@@ -185,27 +166,30 @@ export class ExchangeRunner {
   }
 
   async #run(peer: string): Promise<Heads> {
-    const slots = await this.#takeSlot(peer)
-    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
-    let stream: Stream | undefined
+    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     let pulled: Pulled
     try {
       limit.throwIfAborted()
-      stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
-      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
-      pulled = await pull(this.#exchange, frames, peer)
-      frames.close()
+      const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
+      pulled = await this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
     } catch (thrown) {
-      stream?.abort(thrown as Error)
       this.#exchange.addresses.forget(peer)
       this.#judge(peer, thrown)
       throw thrown
-    } finally {
-      slots.active--
-      slots.queue.shift()?.()
     }
     this.#learnFrom(peer, pulled)
     return pulled.heads
+  }
+
+  /** Runs `talk` on a stream that this peer has opened. Then closes the stream, or aborts it if `talk` has failed. */
+  async #converse<T>(stream: Stream, signal: AbortSignal, talk: (frames: Frames) => Promise<T>): Promise<T> {
+    const frames = new Frames(stream, this.#messageTimeoutMs, signal)
+    const result = await talk(frames).catch((thrown: unknown) => {
+      stream.abort(thrown as Error)
+      throw thrown
+    })
+    frames.close()
+    return result
   }
 
   #learnFrom(peer: string, pulled: Pulled): void {
@@ -227,7 +211,7 @@ export class ExchangeRunner {
       stream.abort(new Error('busy'))
       return
     }
-    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
+    const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     try {
       const frames = new Frames(stream, this.#messageTimeoutMs, limit, bytes => served.sent(bytes))
       await serve(this.#exchange, frames, peer)
@@ -256,13 +240,6 @@ export class ExchangeRunner {
       refusals?.count('sync', 'Stalled', peer, thrown.message)
       overlay.ban(peer, thrown.message, this.#limits.stalledMs)
     }
-  }
-
-  async #takeSlot(peer: string): Promise<Slots> {
-    const slots = this.#slots[this.isAdmitted(peer) ? 'admitted' : 'others']
-    if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
-    slots.active++
-    return slots
   }
 
   /** Whether the peer is admitted. A peer of the ticket counts too, because a newcomer cannot check certificates yet. */
