@@ -4,7 +4,6 @@
 import { accept, certificateBytesMax, peerNamePattern, reject, type Json, type Verdict, ignore } from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
-import type { Credential } from './credentials.js'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import type { KnownPeer } from '../store/store.js'
 import { bucketsMax, type Stamp } from './digest.js'
@@ -22,52 +21,25 @@ const certificatesMax = 4
 /** The lowest and highest version of the message format that this release supports (§16). */
 const formats = [1, 1] as const
 
-export interface Hello {
-  readonly type: 'hello'
-  readonly network: string
-  /** The newest version that the sender knows, and its chain id, the hash of its history (R1, §6). */
-  readonly version: number
-  readonly chainId: string
-  /** The sender's wall clock, in milliseconds since 1970. Peers compare it with their own, in order to detect a wrong clock. */
-  readonly clockMs: number
+type Header<Type> = Readonly<Extract<z.infer<typeof headerSchema>, { type: Type }>>
+
+export interface Hello extends Omit<Header<'hello'>, 'formats' | 'certificates'> {
   readonly heads: Heads
-  readonly peers: readonly KnownPeer[]
-  /** The hashes of the sender's roster. A request has one. An answer has one for each bucket, or none if the rosters are equal. */
-  readonly digest: readonly string[]
-  /** In a request: the receiver's announcement that the sender has, if any. The answer then leaves it out. */
-  readonly known: readonly Stamp[]
   /** The sender's own signed announcement, and then the receiver's if another process may have made it. */
   readonly announcements: readonly Uint8Array[]
   readonly certificates: readonly Uint8Array[]
-  /** Absent if the sender knows that the network is not private. */
-  readonly credential?: Credential | undefined
-  /** Set if the network is private, and the sender takes the receiver for a stranger. The hello then says nothing about members. */
-  readonly isWithheld?: boolean | undefined
 }
 
 /** A request for what the sender lacks in some buckets of the roster. */
-export interface Compare {
-  readonly type: 'compare'
-  readonly bucketCount: number
-  readonly buckets: readonly number[]
-  /** What the sender has in these buckets. */
-  readonly known: readonly Stamp[]
-}
+export type Compare = Header<'compare'>
 
-export interface Differences {
-  readonly type: 'differences'
+export interface Differences extends Header<'differences'> {
   readonly announcements: readonly Uint8Array[]
-  /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
-  readonly silences: readonly number[]
-  /** The sender's stamps of the peers that only one side takes for live. */
-  readonly disputed: readonly Stamp[]
 }
 
 /** A request for newer documents. `heads` identifies the newest documents that the sender already has. */
-export interface Pull {
-  readonly type: 'pull'
+export interface Pull extends Header<'pull'> {
   readonly heads: Heads
-  readonly credential?: Credential
 }
 
 /** What a peer gives only to support members and to authors. All others get neither field. */
@@ -77,18 +49,11 @@ export interface Details {
   readonly shared?: SharedOutput | undefined
 }
 
-interface Documents {
-  readonly type: 'documents'
+interface Documents extends Header<'documents'> {
   readonly documents: readonly Uint8Array[]
 }
 
-export type SyncMessage =
-  | Hello
-  | Compare
-  | Differences
-  | Pull
-  | Documents
-  | Extract<z.infer<typeof headerSchema>, { type: 'askOutput' | 'output' }>
+export type SyncMessage = Hello | Compare | Differences | Pull | Documents | Header<'askOutput' | 'output'>
 
 const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
 const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
@@ -115,27 +80,34 @@ const sharedOutputSchema = z.object({
 /** The part of a peer's failures that its announcements leave out: the whole reasons, its program's last lines, and its class's errors. */
 export type SharedOutput = z.infer<typeof sharedOutputSchema>
 
-const peerSchema = z.object({
+const peerSchema: z.ZodType<KnownPeer> = z.object({
   peer: z.string().max(128),
   addresses: z.array(z.string().max(256)).max(8),
   lastSeenMs: z.number()
 })
 
-const stampsSchema = z.array(z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])).max(knownStampsMax)
+const stampSchema: z.ZodType<Stamp> = z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])
+const stampsSchema = z.array(stampSchema).max(knownStampsMax)
 
 const helloSchema = z.object({
   type: z.literal('hello'),
   formats: z.tuple([z.int(), z.int()]),
   network: z.string().max(64),
+  /** The newest version that the sender knows, and its chain id, the hash of its history (R1, §6). */
   version: z.int().min(0),
   chainId: z.string().max(64),
+  /** The sender's wall clock, in milliseconds since 1970. Peers compare it with their own, in order to detect a wrong clock. */
   clockMs: z.int().min(0),
   heads: z.unknown(),
   peers: z.array(peerSchema).max(addressesMax),
+  /** The hashes of the sender's roster. A request has one. An answer has one for each bucket, or none if the rosters are equal. */
   digest: z.array(z.string().max(64)).max(bucketsMax),
+  /** In a request: the receiver's announcement that the sender has, if any. The answer then leaves it out. */
   known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([]),
+  /** Absent if the sender knows that the network is not private. */
   credential: credentialSchema.optional(),
+  /** Set if the network is private, and the sender takes the receiver for a stranger. The hello then says nothing about members. */
   isWithheld: z.boolean().optional()
 })
 
@@ -146,11 +118,14 @@ const headerSchema = z.discriminatedUnion('type', [
     type: z.literal('compare'),
     bucketCount: z.int().min(1).max(bucketsMax),
     buckets: z.array(z.int()).max(bucketsMax),
+    /** What the sender has in these buckets. */
     known: stampsSchema
   }),
   z.object({
     type: z.literal('differences'),
+    /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
     silences: z.array(z.int().min(0)).max(knownStampsMax),
+    /** The sender's stamps of the peers that only one side takes for live. */
     disputed: stampsSchema
   }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
