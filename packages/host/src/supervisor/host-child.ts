@@ -28,47 +28,58 @@ import {
 } from '../protocol/watch-report.js'
 import type { HostRecord } from './host-record.js'
 
-export interface HostProcessInit {
-  readonly plan: HostPlan
+/** The options that a `HostManager` and its host processes have in common. */
+export interface SharedHostInit {
+  /** The directory of the state database. */
+  readonly stateDirectory: string
+  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
+  readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
   /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
-  /** Returns the current result of `encodeMembers`. Without it, the host takes itself for the only member. */
+  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
   readonly members?: (() => string) | undefined
-  /** The operator's configuration values. Default: none. */
-  readonly config?: ConfigValues
-  readonly stateDirectory: string
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  readonly onCall?: CallHandler
+  readonly log: Logger
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly onBroken?: (error: InstarError) => void
   /** Gets the event `exception` without secrets. Its shape is unchecked. */
   readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
-  readonly onBroken?: (error: InstarError) => void
+  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
+  readonly watch?: WatchLimits
+  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
+  readonly onTimers?: (revisions: readonly number[]) => void
+  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
+  readonly openMs?: number
+  readonly sandbox?: Sandbox | undefined
+  /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
+  readonly record?: HostRecord
+  /** For tests: kills one host after this many commands; see `parseFaults`. */
+  readonly dieAfterCommand?: number | undefined
+}
+
+export interface HostProcessInit extends SharedHostInit {
+  readonly plan: HostPlan
+  /** The operator's configuration values. Default: none. */
+  readonly config?: ConfigValues
+  readonly onCall?: CallHandler
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   readonly onUnreadable?: (cause: string) => void
   readonly onCallsEnded?: (tally: OutgoingTally) => void
-  readonly onTimers?: (revisions: readonly number[]) => void
   readonly onBuilt?: (revision: number) => void
-  readonly openMs?: number
   /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   /** The port on which a debugger can attach. Default: none. */
   readonly inspectPort?: number | undefined
-  readonly log: Logger
-  readonly now: () => number
-  readonly watch?: WatchLimits
-  readonly sandbox?: Sandbox | undefined
   /** What the process may use in the sandbox. */
   readonly reach: Reach
-  /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
-  readonly record?: HostRecord
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
   readonly scratch?: {
     readonly execArgv: readonly string[]
     readonly isCopy?: boolean
     readonly back?: HostPlan
   }
-  /** For tests: kills the process after this many commands; see `parseFaults`. */
-  readonly dieAfterCommand?: number | undefined
 }
 
 interface HostChildInit extends HostProcessInit {

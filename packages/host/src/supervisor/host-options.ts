@@ -1,30 +1,16 @@
-import { defined, type InstarError, type CallError, type HostPlan, type CodeRef } from '@instar/core'
+import { defined, type CallError, type HostPlan } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
 import type { ServiceExit, HealthWatch } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
 import type { HoldLimits } from './call-queue.js'
-import type { Sandbox } from '@instar/sandbox'
 import { reachOfHost, type HostFolders } from './confinement.js'
 import type { Fault } from './fault-record.js'
-import type { HostRecord } from './host-record.js'
-import type { WatchLimits } from '../protocol/watch-report.js'
-import type { HostProcessInit } from './host-child.js'
+import type { HostProcessInit, SharedHostInit } from './host-child.js'
 
 /** What a peer gives to its `HostManager`. */
-export interface HostManagerInit {
-  /** The directory of the state database. */
-  readonly stateDirectory: string
-  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** The id of the network. The host refuses a state that belongs to another network. */
-  readonly network: string
-  /** The id of this peer. */
-  readonly peer?: string
-  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
-  readonly members?: () => string
+export interface HostManagerInit extends SharedHostInit {
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
@@ -33,15 +19,11 @@ export interface HostManagerInit {
   readonly dataProblem?: () => string | undefined
   /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-  readonly log: Logger
-  /** Returns monotonic milliseconds. */
-  readonly now: () => number
   /**
    * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart the process. The exit does
    * not cancel a host switch in progress.
    */
   readonly onExit: (exit: ServiceExit) => void
-  readonly onBroken?: (error: InstarError) => void
   /**
    * Runs when a simulation object has failed (§7). The host then stops serving that object's version. During a trial, the peer may have to
    * roll back instead.
@@ -49,15 +31,10 @@ export interface HostManagerInit {
   readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
   /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
   readonly onUnreadable?: (plan: HostPlan, cause: string) => void
-  readonly onException?: (report: unknown, plan: HostPlan) => void
   /** Runs when a method has violated its contract or crashed the host. */
   readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
-  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
-  readonly watch?: WatchLimits
   /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
-  readonly onTimers?: (revisions: readonly number[]) => void
   /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
   readonly isAdmitted?: (caller: string) => boolean
   /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
@@ -70,16 +47,10 @@ export interface HostManagerInit {
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
-  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
-  readonly openMs?: number
-  readonly sandbox?: Sandbox | undefined
   /** Returns what the host of a plan may use in the sandbox, besides its state. */
   readonly folders?: (plan: HostPlan) => HostFolders
   /** Where rehearsals keep their states. */
   readonly scratch: ScratchFolder
-  readonly record?: HostRecord
-  /** For tests: kills one host after this many commands; see `parseFaults`. */
-  readonly dieAfterCommand?: number | undefined
 }
 
 /**
