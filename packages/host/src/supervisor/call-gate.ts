@@ -86,7 +86,7 @@ export class CallGate {
     if (this.#state === 'closed') return
     this.#state = 'open'
     this.#host = host
-    for (let call = this.#queue.take(); call !== undefined; call = this.#queue.take()) this.#send(call, host)
+    for (const call of this.#queue.clear()) this.#send(call, host)
   }
 
   /** Refuses new calls, because no host is running or starting. Calls in the queue stay there until they expire. */

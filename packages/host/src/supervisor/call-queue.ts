@@ -67,12 +67,6 @@ export class CallQueue {
     return true
   }
 
-  take(): PendingCall | undefined {
-    const call = this.#held.shift()
-    if (call !== undefined) this.#forget(call)
-    return call
-  }
-
   get calls(): number {
     return this.#held.length
   }
@@ -87,12 +81,6 @@ export class CallQueue {
     return all
   }
 
-  #drop(call: PendingCall): void {
-    const at = this.#held.indexOf(call)
-    if (at >= 0) this.#held.splice(at, 1)
-    this.#forget(call)
-  }
-
   readonly #forget = (call: PendingCall): void => {
     this.#bytes -= call.body.byteLength
     this.#release.get(call)?.()
@@ -102,7 +90,9 @@ export class CallQueue {
   #watch(call: PendingCall): void {
     const untilDeadlineMs = call.arrivedAt + call.header.remainingMs - this.#now()
     const expire = (why: Expiry) => (): void => {
-      this.#drop(call)
+      const at = this.#held.indexOf(call)
+      if (at >= 0) this.#held.splice(at, 1)
+      this.#forget(call)
       this.#onExpired(call, why)
     }
     const timer =

@@ -12,7 +12,7 @@ import type { HostCallHeader, Served, SwitchOptions, SwitchResult } from '@insta
 import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
-import type { CopiedState, CopyOptions } from '@instar/simulator-runtime/host'
+import type { CopiedState, CopyOptions, BuildProgress, FacadeDescription } from '@instar/simulator-runtime/host'
 import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
@@ -20,9 +20,22 @@ import { FaultReporter } from './fault-record.js'
 import { isUnrelatedToBuild } from './host-ending.js'
 import { HostExits, MethodBans } from './host-exits.js'
 import { HostProcess } from './host-process.js'
-import type { HostStats } from './host-stats.js'
 import { quiet, runSwitch, type Serving } from './run-switch.js'
 import { hostOptions, type HostManagerInit } from './host-options.js'
+import type { HostMeasures } from '../protocol/host-protocol.js'
+
+/** What the status and the metrics show of a peer's host process and its calls. */
+export interface HostStats extends Partial<HostMeasures> {
+  readonly plan?: number
+  readonly pid?: number
+  readonly facades: readonly FacadeDescription[]
+  readonly building?: readonly BuildProgress[]
+  readonly serving: boolean
+  readonly switching: boolean
+  readonly uptimeMs?: number
+  readonly calls: { readonly running: number; readonly total: number; readonly cut: number; readonly resent: number }
+  readonly held: { readonly calls: number; readonly bytes: number; readonly total: number; readonly refused: number }
+}
 
 const retryAfterMsDefault = 250
 
@@ -298,17 +311,12 @@ export class HostManager {
     await this.#runningSwitch?.done.catch(() => undefined)
     const last = this.#serving
     this.#serving = undefined
-    if (last === undefined) {
-      this.#gate.close()
-      await Promise.all(this.#exiting)
-      return
-    }
     // Every call gets an answer. The host process answers running calls, even those it interrupts, and the call gate answers queued and new
     // calls.
-    const drained = last.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
+    const drained = last?.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
     this.#gate.close()
     await drained
-    await Promise.all([last.host.end(), ...this.#exiting])
+    await Promise.all([last?.host.end(), ...this.#exiting])
   }
 
   #start(plan: HostPlan): HostProcess {

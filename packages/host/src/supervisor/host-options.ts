@@ -65,7 +65,7 @@ export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: 
     reach: reachOfHost(stateDirectory, init.folders?.(plan)),
     members: init.members,
     inspectPort: init.dev?.inspectPort,
-    onCall: (header, body, { signal }) => sendCall(init, header, body, signal),
+    onCall: (header, body, { signal }) => init.outgoing(toOutgoingCall(header, body, signal)),
     onException: init.onException,
     onUnreadable: cause => init.onUnreadable?.(currentPlan(), cause),
     onCallsEnded: tally => init.health?.callsEnded(currentPlan().plan, tally),
@@ -76,17 +76,12 @@ export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: 
   }
 }
 
-function sendCall(
-  init: HostManagerInit,
-  header: CallHeader,
-  body: Uint8Array,
-  signal: AbortSignal
-): Promise<Uint8Array> {
+function toOutgoingCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): OutgoingCall {
   const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
   // The host process sends the id of the called contract in the field `chainId`.
   const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
-  return init.outgoing({
+  return {
     ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
     ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
-  })
+  }
 }

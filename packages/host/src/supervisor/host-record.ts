@@ -36,7 +36,7 @@ export class HostRecord {
     try {
       mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
       // This needs no fsync. If the machine crashes, its processes end too.
-      writeFileSync(join(this.#directory, String(pid)), JSON.stringify(entry), { mode: 0o600 })
+      writeFileSync(join(this.#directory, String(pid)), entry, { mode: 0o600 })
     } catch (thrown) {
       // Continue without the record. It is needed only if the peer is killed and the host process keeps running.
       this.#log.warn({ pid }, `could not record the host process: ${messageOf(thrown)}`)
@@ -73,7 +73,7 @@ export async function endOrphans(
     const path = join(directory, name)
     const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
     const recorded = await readFile(path, 'utf8')
-    if (pid !== undefined && isSame(pid, recorded) && isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))) {
+    if (pid !== undefined && entryOf(pid) === recorded && isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))) {
       log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
       await end(pid, recorded)
       ended.push(pid)
@@ -90,23 +90,21 @@ async function end(pid: number, recorded: string): Promise<void> {
   } catch (thrown) {
     if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
   }
-  for (let waitedMs = 0; waitedMs < goneMs && isSame(pid, recorded); waitedMs += checkEveryMs)
+  for (let waitedMs = 0; waitedMs < goneMs && entryOf(pid) === recorded; waitedMs += checkEveryMs)
     await setTimeout(checkEveryMs)
 }
 
-function isSame(pid: number, recorded: string): boolean {
-  const entry = entryOf(pid)
-  return entry !== undefined && JSON.stringify(entry) === recorded
-}
-
 /** Reads a process's identifying data from /proc. Undefined if the process does not exist or is a zombie. */
-function entryOf(pid: number): Entry | undefined {
+function entryOf(pid: number): string | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
     const fields = statFields(stat)
     const [state, startTicks] = [fields[0], fields[19]]
     if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
-    return { boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(), startTicks }
+    return JSON.stringify({
+      boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(),
+      startTicks
+    } satisfies Entry)
   } catch {
     // There is no such process, or the system has no /proc.
     return undefined
