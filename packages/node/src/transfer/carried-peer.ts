@@ -1,16 +1,23 @@
-import { defined } from '@instar/core'
-import { AdmissionChecker, TrustService } from '@instar/network'
-import { BundleStore, openDataDirectory } from '@instar/network/store'
+import { defined, ignore, isNewer, type Announcement, type Verdict } from '@instar/core'
+import {
+  AdmissionChecker,
+  TrustService,
+  countsAt,
+  openAnnouncement,
+  readStoredAnnouncement,
+  toSilentSinceMs
+} from '@instar/network'
+import { BundleStore, openDataDirectory, type DataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { BundleUpload } from '../operator/control/bundle-upload.js'
-import { submitAnnouncements } from '../operator/control/carried-announcements.js'
+import { submitAnnouncements, announcementsToCarry } from '../operator/control/carried-announcements.js'
 import { wallMs } from '../clock.js'
 import { settleConfig } from '../operator/settings/options.js'
 import { submitAll, trustDocumentsOf } from '../operator/control/trust-documents.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
-import { StoredAnnouncements } from './stored-announcements.js'
 import type { PeerControl } from '../operator/control/peer-control.js'
+import type { CarriedAnnouncement } from '../operator/schema/control-types.js'
 
 /**
  * The peer to export from or import into: either a running peer, reached through its control API, or a stopped peer
@@ -46,20 +53,15 @@ export async function openStoppedPeer(
     const bundles = new BundleStore({ directory: directory.paths.bundles })
     await bundles.start()
     const upload = new BundleUpload(bundles)
-    const judge = new AdmissionChecker(() => trust.state())
-    const announced = new StoredAnnouncements({
-      self: peerIdFromPrivateKey(directory.identity).toString(),
-      network,
-      store: directory.store,
-      judge: announcer => judge.judge(announcer),
-      now: wallMs
-    })
+    const checker = new AdmissionChecker(() => trust.state())
+    const hear = (envelope: Uint8Array, ageMs: number) =>
+      storeAnnouncement(directory, checker, network, { envelope, ageMs })
     return {
       network,
       trustDocuments: async () => trustDocumentsOf(trust.state()),
       submit: submission => submitAll(trust, submission),
-      announcements: () => announced.carried(),
-      hear: announcements => submitAnnouncements((envelope, ageMs) => announced.submit(envelope, ageMs), announcements),
+      announcements: () => carriedAnnouncements(directory, checker),
+      hear: announcements => submitAnnouncements(hear, announcements),
       bundle: id => upload.bundle(id),
       putManifest: (id, manifest) => upload.putManifest(id, manifest),
       putFile: (id, path, bytes) => upload.putFile(id, path, bytes),
@@ -69,4 +71,49 @@ export async function openStoppedPeer(
     await directory.close()
     throw thrown
   }
+}
+
+/** Reads the announcements in a stopped peer's store, with the same checks as a running peer. */
+async function carriedAnnouncements({ store }: DataDirectory, checker: AdmissionChecker) {
+  const nowMs = wallMs()
+  const stored = await store.readAnnouncements()
+  const passedOn = stored.flatMap(({ envelope, receivedAtMs, silentSinceMs = receivedAtMs }) => {
+    const statement = readStoredAnnouncement(envelope)
+    if (statement === undefined) return []
+    const admission = checker.judge(statement)
+    // A stopped peer cannot say that another one is live now.
+    const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
+    return countsAt(admission, nowMs) ? [{ envelope, silentMs }] : []
+  })
+  return announcementsToCarry(passedOn.sort((a, b) => a.silentMs - b.silentMs))
+}
+
+/** Adds an announcement to a stopped peer's store, with the same checks as a running peer. The peer loads it at its next start. */
+async function storeAnnouncement(
+  { store, identity }: DataDirectory,
+  checker: AdmissionChecker,
+  network: string,
+  { envelope, ageMs }: CarriedAnnouncement
+): Promise<Verdict<Announcement>> {
+  const opened = await openAnnouncement(envelope, network)
+  if (opened.verdict !== 'accept') return opened
+  const statement = opened.value
+  const { peer, running } = statement
+  if (peer === peerIdFromPrivateKey(identity).toString()) return ignore('Own', 'it is about this peer itself')
+  const stored = (await store.readAnnouncements()).find(each => each.peer === peer)
+  const before = stored && readStoredAnnouncement(stored.envelope)
+  if (before !== undefined && !isNewer(statement, before))
+    return ignore('Known', 'the same or a newer announcement of this peer is stored already')
+  const nowMs = wallMs()
+  const admission = checker.judge(statement)
+  if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
+  if (!countsAt(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
+  await store.writeAnnouncement({
+    peer,
+    envelope,
+    ...running,
+    receivedAtMs: nowMs,
+    silentSinceMs: toSilentSinceMs(ageMs, nowMs)
+  })
+  return opened
 }

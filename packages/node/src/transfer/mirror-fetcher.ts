@@ -1,6 +1,5 @@
 import { constants, existsSync, statSync } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
-import type { IncomingMessage } from 'node:http'
 import { resolve, join, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
@@ -140,15 +139,28 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
     const tooLate = AbortSignal.timeout(wholeMs + Math.ceil(bytesMax / bytesPerMsMin))
     const signal = AbortSignal.any([silent.signal, tooLate])
     const timer = setTimeout(() => silent.abort(), silenceMs)
-    const toError = (thrown: unknown): unknown => toFetchError(thrown, url, signal.aborted)
+    const fail = (thrown: unknown): never => {
+      throw toFetchError(thrown, url, signal.aborted)
+    }
+    async function* partsOf(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+      let total = 0
+      try {
+        for await (const part of body) {
+          timer.refresh()
+          total += part.byteLength
+          if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
+          yield part
+        }
+      } catch (thrown) {
+        fail(thrown)
+      }
+    }
     try {
-      const response = await get(url, signal).catch((thrown: unknown) => {
-        throw toError(thrown)
-      })
+      const response = await get(url, signal).catch(fail)
       const { statusCode = 0 } = response
       if (missingStatus.includes(statusCode)) return undefined
       assertSuccess(statusCode, url)
-      return await use(partsOf(response, { url, bytesMax, onData: () => timer.refresh(), toError }))
+      return await use(partsOf(response))
     } finally {
       clearTimeout(timer)
       // Abort the request, in case its response was rejected before being fully read.
@@ -172,31 +184,6 @@ function assertSuccess(status: number, url: URL): void {
   }
   if (status !== 200) {
     throw new InstarError('Unreachable', `The mirror answers ${url.href} with status ${status}; try again later.`)
-  }
-}
-
-interface Download {
-  readonly url: URL
-  readonly bytesMax: number
-  readonly onData: () => void
-  readonly toError: (thrown: unknown) => unknown
-}
-
-async function* partsOf(
-  response: IncomingMessage,
-  { url, bytesMax, onData, toError }: Download
-): AsyncGenerator<Uint8Array> {
-  let total = 0
-  const body: AsyncIterable<Uint8Array> = response
-  try {
-    for await (const part of body) {
-      onData()
-      total += part.byteLength
-      if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
-      yield part
-    }
-  } catch (thrown) {
-    throw toError(thrown)
   }
 }
 
