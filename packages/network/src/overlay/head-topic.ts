@@ -1,5 +1,6 @@
 import { accept, ignore, messageOf, sha256Hex, type Verdict } from '@instar/core'
 import type { Logger } from 'pino'
+import { waitAtMost } from '@instar/rpc'
 import type { TrustService } from '../trust/trust-service.js'
 import { decodeContainer } from './container.js'
 import { composeHeadMessage, headMessageBytesMax, readHeadMessage, type HeadMessage } from './head-message.js'
@@ -103,12 +104,8 @@ export class HeadTopic {
     if (!this.#hasRoom(bytes, from)) return ignore('TooManyHeld', 'too many messages wait for documents already')
     const held = { from, bytes }
     this.#held.push(held)
-    let timer: NodeJS.Timeout | undefined
     try {
-      const timeout = new Promise<void>(resolve => {
-        timer = setTimeout(resolve, heldMs)
-      })
-      await Promise.race([this.#init.pullFrom(from), timeout])
+      await waitAtMost(heldMs, this.#init.pullFrom(from))
       return await this.#submit(message, from)
     } catch (thrown) {
       return ignore(
@@ -116,7 +113,6 @@ export class HeadTopic {
         `the sender did not provide the documents that its message depends on: ${messageOf(thrown)}`
       )
     } finally {
-      clearTimeout(timer)
       this.#held.splice(this.#held.indexOf(held), 1)
     }
   }

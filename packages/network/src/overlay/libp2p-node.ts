@@ -8,7 +8,8 @@ import {
   forgetGossip,
   gateGossip,
   gateGossipOffers,
-  listeningService
+  listeningService,
+  waitAtMost
 } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
@@ -126,13 +127,7 @@ export async function createNode(init: NodeInit): Promise<Node> {
 
 /** Stops the node, but waits at most a few seconds. libp2p waits for the remote end of each connection, and that end may be dead. */
 export async function stopNode(node: Node, log: Logger): Promise<void> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<'late'>(resolve => {
-    timer = setTimeout(() => resolve('late'), stopTimeoutMs)
-  })
-  const outcome = await Promise.race([Promise.resolve(node.stop()), late])
-  clearTimeout(timer)
-  if (outcome === 'late')
+  if (!(await waitAtMost(stopTimeoutMs, Promise.resolve(node.stop()))))
     log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
 }
 

@@ -3,3 +3,10 @@ export function withTimeout(signal: AbortSignal | undefined, ms: number): AbortS
   const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(ms)))
   return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }
+
+/** Waits for `work`, but at most for `ms`. Rejects if `work` does. @returns whether it has ended in time */
+export function waitAtMost(ms: number, work: Promise<unknown>): Promise<boolean> {
+  const late = Promise.withResolvers<boolean>()
+  const timer = setTimeout(late.resolve, ms, false)
+  return Promise.race([work.then(() => true), late.promise]).finally(() => clearTimeout(timer))
+}

@@ -6,6 +6,7 @@ import { type CallHandler, type Cancellation, IncomingCalls, OutgoingCalls } fro
 import type { CallerQuotas, CallerShare } from './caller-quotas.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
 import { SendQueue } from './send-queue.js'
+import { waitAtMost } from '../caller/with-timeout.js'
 
 export interface ChannelInit {
   readonly transport: FrameTransport
@@ -287,21 +288,10 @@ export class Channel {
     this.#incoming.refuseAll('the connection is closing')
     this.#push(frameKind.goodbye, encodeGoodbye(goodbye))
     if (waitMs > 0 && (this.#outgoing.size > 0 || this.#incoming.size > 0))
-      await atMost(waitMs, quiet => (this.#onQuiet = quiet))
-    await atMost(this.#limits.closeMs, sent => void this.#sendQueue.idle().then(sent))
+      await waitAtMost(waitMs, new Promise<void>(quiet => (this.#onQuiet = quiet)))
+    await waitAtMost(this.#limits.closeMs, this.#sendQueue.idle())
     this.#finish({ code: 'closed', message: `the connection was closed here: ${goodbye.message}` })
   }
-}
-
-/** Resolves when `start` calls its callback, or after `ms`. */
-function atMost(ms: number, start: (done: () => void) => void): Promise<void> {
-  return new Promise(resolve => {
-    const timer = setTimeout(resolve, ms)
-    start(() => {
-      clearTimeout(timer)
-      resolve()
-    })
-  })
 }
 
 const pingBytesMax = 64
