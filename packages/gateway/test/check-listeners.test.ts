@@ -2,8 +2,7 @@ import { once } from 'node:events'
 import { createServer as createHttpServer, type IncomingMessage } from 'node:http'
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net'
 import { expect, it, type TestContext } from 'vitest'
-import { checkListener } from '../src/check-listeners.js'
-import { kindsOfAccess } from '../src/kinds-of-access.js'
+import { checkListener, kindsOfAccess } from '../src/check-listeners.js'
 import { startListener } from './http-listener.js'
 
 const tcp = (onConnection: (socket: Socket) => unknown) => () =>

@@ -37,10 +37,10 @@ export abstract class AdmittedRequest implements Cancellation {
   canRepeat = true
   /** The bytes that this request has in memory. */
   protected heldBytes = 0
-  readonly #init: AdmittedInit
+  protected readonly init: AdmittedInit
 
   constructor(init: AdmittedInit, isWebSocket = false) {
-    this.#init = init
+    this.init = init
     this.head = init.head
     this.token = init.token
     this.isPublic = init.token === undefined && init.settings.public === true
@@ -54,7 +54,7 @@ export abstract class AdmittedRequest implements Cancellation {
           : { kind: 'http', listener }
     )
     this.account = this.isPublic
-      ? accountOf(this.#init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
+      ? accountOf(this.init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
       : this.caller
     this.isWebSocket = isWebSocket
   }
@@ -80,7 +80,7 @@ export abstract class AdmittedRequest implements Cancellation {
       if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for') kept.push(name, value)
     }
     const before = headers['x-forwarded-for']?.toString()
-    const address = this.#init.remoteAddress ?? 'unknown'
+    const address = this.init.remoteAddress ?? 'unknown'
     kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
     kept.push('instar-caller', shownCaller(this.caller))
     return kept
@@ -99,18 +99,18 @@ export abstract class AdmittedRequest implements Cancellation {
   /** Services believe the headers of a local proxy. So a stranger on another machine must not choose its own address or scheme in them. */
   #publicHeaders(): IncomingHttpHeaders {
     const { headers } = this.head
-    const isLocal = isLoopback(this.#init.remoteAddress)
+    const isLocal = isLoopback(this.init.remoteAddress)
     const believed: IncomingHttpHeaders = { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host }
     for (const name in headers) if (isLocal || !proxyHeader.test(name)) believed[name] = headers[name]
     return believed
   }
 
   protected memoryRefusal(): CallError | undefined {
-    return this.#init.memory.refusal(this.account)
+    return this.init.memory.refusal(this.account)
   }
 
   protected hold(bytes: number): void {
     this.heldBytes += bytes
-    this.#init.memory.add(this.account, bytes)
+    this.init.memory.add(this.account, bytes)
   }
 }

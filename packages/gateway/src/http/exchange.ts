@@ -12,12 +12,10 @@ export class Exchange extends AdmittedRequest {
   readonly response: ServerResponse
   /** The whole body, once it is in memory. */
   body: Buffer | undefined
-  readonly #init: AdmittedInit
   #parts: Buffer[] = []
 
   constructor(init: AdmittedInit, response: ServerResponse, isWebSocket: boolean) {
     super(init, isWebSocket)
-    this.#init = init
     this.response = response
     this.request = response.req
     if (this.announcedBytes === 0 || this.isWebSocket) this.body = noBytes
@@ -80,11 +78,11 @@ export class Exchange extends AdmittedRequest {
 
   writeHead(status: number, headers: readonly string[]): void {
     this.canRepeat = false
-    writeHead(this.response, this.#init.settings, status, headers)
+    writeHead(this.response, this.init.settings, status, headers)
   }
 
   reply(answer: Answer): void {
     this.hold(answer.body.byteLength)
-    reply(this.response, this.#init.settings, answer, this.announcedBytes !== 0 && !this.request.complete)
+    reply(this.response, this.init.settings, answer, this.announcedBytes !== 0 && !this.request.complete)
   }
 }

@@ -138,45 +138,38 @@ export function routeCall(header: CallHeader, routes: Routes, retryAfterMs: numb
     const message = `this peer runs ${route.className} at version ${version}, not ${header.className}`
     return { refusal: new CallError('UnknownClass', describe(routes, message)), news: false }
   }
-  return byState(route, routes, retryAfterMs)
+  if (route.state === 'served' && route.revision !== undefined)
+    return { revision: route.revision, ...defined({ isProvisional: route.isProvisional }) }
+  return { refusal: refusalOf(route, routes, retryAfterMs), news: false }
 }
 
-function byState(route: VersionRoute, routes: Routes, retryAfterMs: number): Routing {
-  const { version, className } = route
+function refusalOf(route: VersionRoute, routes: Routes, retryAfterMs: number): CallError {
+  const { version, className, cause, by } = route
   switch (route.state) {
     case 'served':
       // A served version always has a revision, unless the routing table is wrong. In that case the caller can retry after the table is
       // updated.
-      if (route.revision !== undefined)
-        return { revision: route.revision, ...defined({ isProvisional: route.isProvisional }) }
-      return {
-        refusal: notYet(`version ${version} of ${className} is being set up here`, routes, retryAfterMs),
-        news: false
-      }
+      return notYet(`version ${version} of ${className} is being set up here`, routes, retryAfterMs)
     case 'notYet': {
       const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
-      return { refusal: notYet(message, routes, retryAfterMs), news: false }
+      return notYet(message, routes, retryAfterMs)
     }
     case 'halted': {
-      const message = `version ${version} of ${className} is halted${route.cause === undefined ? '' : `: ${route.cause}`}`
-      return { refusal: notYet(message, routes, retryAfterMs), news: false }
+      const message = `version ${version} of ${className} is halted${cause === undefined ? '' : `: ${cause}`}`
+      return notYet(message, routes, retryAfterMs)
     }
     case 'retired': {
-      const { cause } = route
       const why = cause === undefined ? '' : `, because ${cause}`
       const message = `version ${version} of ${className} is retired here${why}: ${servedText(routes)}`
-      const detail = { ...describe(routes, message), ...defined({ reason: cause }) }
-      return { refusal: new CallError('Retired', detail), news: false }
+      return new CallError('Retired', { ...describe(routes, message), ...defined({ reason: cause }) })
     }
     case 'superseded': {
-      const by = route.by
       const message = `version ${version} was superseded${by === undefined ? '' : ` by ${by}`}: ${servedText(routes)}`
-      const detail = { ...describe(routes, message), ...defined({ by }) }
-      return { refusal: new CallError('Superseded', detail), news: false }
+      return new CallError('Superseded', { ...describe(routes, message), ...defined({ by }) })
     }
     case 'forked': {
       const message = `version ${version} is forked: there are two valid descriptors for it, and the root role must decide`
-      return { refusal: new CallError('UnknownVersion', describe(routes, message)), news: false }
+      return new CallError('UnknownVersion', describe(routes, message))
     }
   }
 }

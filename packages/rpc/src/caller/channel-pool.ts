@@ -49,7 +49,8 @@ export class ChannelPool {
     const live = this.peek(peer)
     if (live !== undefined) return live
     if (this.#stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
-    const attempt = this.#openOnce(peer)
+    const attempt = this.#opening.get(peer) ?? this.#open(peer).finally(() => this.#opening.delete(peer))
+    this.#opening.set(peer, attempt)
     const limit = withinMs === undefined ? signal : withTimeout(signal, withinMs)
     const late = () => new CallError('DeadlineExceeded', { message: `the deadline passed while ${peer} was dialled` })
     return limit === undefined ? attempt : unlessAborted(attempt, limit, late)
@@ -95,13 +96,5 @@ export class ChannelPool {
       clearTimeout(timer)
       this.#stopping.signal.removeEventListener('abort', onStop)
     }
-  }
-
-  #openOnce(peer: string): Promise<Greeted> {
-    const underWay = this.#opening.get(peer)
-    if (underWay !== undefined) return underWay
-    const attempt = this.#open(peer).finally(() => this.#opening.delete(peer))
-    this.#opening.set(peer, attempt)
-    return attempt
   }
 }

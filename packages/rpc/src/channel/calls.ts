@@ -69,10 +69,7 @@ export class OutgoingCalls {
   request(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       const refusal = this.#refuse(header, body, signal)
-      if (refusal !== undefined) {
-        reject(refusal)
-        return
-      }
+      if (refusal !== undefined) throw refusal
       const id = this.#nextId()
       const deadline = this.#init.now() + header.remainingMs
       const onAbort = (): void => {
@@ -94,17 +91,11 @@ export class OutgoingCalls {
 
   // Ignore a reply with an unknown id: it is a late answer to an abandoned call.
   onReply(id: number, payload: Uint8Array): void {
-    const call = this.#pending.get(id)
-    if (call === undefined) return
-    this.#settle(id, call)
-    call.resolve(payload)
+    this.#settle(id)?.resolve(payload)
   }
 
   onFailure(id: number, payload: Uint8Array): void {
-    const call = this.#pending.get(id)
-    if (call === undefined) return
-    this.#settle(id, call)
-    call.reject(decodeFailure(payload))
+    this.#settle(id)?.reject(decodeFailure(payload))
   }
 
   /** Fails all pending calls with `Unreachable`, because the channel has ended. */
@@ -112,7 +103,7 @@ export class OutgoingCalls {
     this.#deadlines.stop()
     for (const [id, call] of this.#pending) {
       const executed = this.#init.sendQueue.drop(call.frame) ? 'no' : 'unknown'
-      this.#settle(id, call)
+      this.#settle(id)
       call.reject(new CallError('Unreachable', { message: `${nameOf(call.header)}: ${why}`, executed }))
     }
   }
@@ -157,14 +148,17 @@ export class OutgoingCalls {
   #giveUp(id: number, call: Pending, message: string): void {
     const neverSent = this.#init.sendQueue.drop(call.frame)
     if (!neverSent) this.#init.sendQueue.pushFrame(frameKind.cancel, id)
-    this.#settle(id, call)
+    this.#settle(id)
     call.reject(new CallError('DeadlineExceeded', { message, executed: neverSent ? 'no' : 'unknown' }))
   }
 
-  #settle(id: number, call: Pending): void {
+  #settle(id: number): Pending | undefined {
+    const call = this.#pending.get(id)
+    if (call === undefined) return undefined
     this.#pending.delete(id)
     call.stopListening?.()
     this.#init.onSettled()
+    return call
   }
 }
 
@@ -274,24 +268,18 @@ export class IncomingCalls {
       result = Promise.reject(thrown instanceof Error ? thrown : new Error(messageOf(thrown)))
     }
     result.then(
-      value => this.#finish(id, call, body, value, undefined),
-      (thrown: unknown) => this.#finish(id, call, body, undefined, toCallError(thrown, `${nameOf(header)} failed: `))
+      value => this.#finish(id, call, body, value),
+      (thrown: unknown) => this.#finish(id, call, body, toCallError(thrown, `${nameOf(header)} failed: `))
     )
   }
 
-  #finish(
-    id: number,
-    call: RunningCall,
-    body: Uint8Array,
-    value: Uint8Array | undefined,
-    error: CallError | undefined
-  ): void {
+  #finish(id: number, call: RunningCall, body: Uint8Array, value: Uint8Array | CallError): void {
     const { share, limits, sendQueue, onSettled } = this.#init
     this.#bytes -= body.byteLength
     share?.ended()
     if (this.#running.get(id) === call) {
       this.#running.delete(id)
-      if (value === undefined) this.#sendFailure(id, error as CallError)
+      if (value instanceof CallError) this.#sendFailure(id, value)
       else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value, limits))
       else sendQueue.pushFrame(frameKind.reply, id, value)
     } else {

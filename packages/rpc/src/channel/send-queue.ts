@@ -34,7 +34,7 @@ export class SendQueue {
   /** How many bytes of the first queued frame have already been sent. */
   #offset = 0
   #scheduled = false
-  #waiting: Array<() => void> = []
+  readonly #waiting: Array<() => void> = []
 
   constructor(init: SendQueueInit) {
     this.#init = init
@@ -109,11 +109,7 @@ export class SendQueue {
       this.bytesSent += total
       if (!transport.send(batch)) this.fullSince = now()
     }
-    if (this.bytes === 0 && this.#waiting.length > 0) {
-      const done = this.#waiting
-      this.#waiting = []
-      for (const resolve of done) resolve()
-    }
+    if (this.bytes === 0 && this.#waiting.length > 0) for (const resolve of this.#waiting.splice(0)) resolve()
     this.#init.onFlushed()
   }
 

@@ -40,12 +40,6 @@ export const frameHeadBytes = 9
 /** The size of a frame's kind and id. The length field holds this size plus the payload size. */
 const frameRestBytes = 5
 
-const kindMax = frameKind.goodbye
-
-function isFrameKind(value: number): value is FrameKind {
-  return Number.isInteger(value) && value >= 1 && value <= kindMax
-}
-
 export function writeFrameHead(
   target: Uint8Array,
   at: number,
@@ -127,7 +121,8 @@ export class FrameDecoder {
         'FrameTooLarge',
         `a frame of ${rest} bytes, at most ${this.#payloadBytesMax + frameRestBytes} are read`
       )
-    } else if (!isFrameKind(kind)) this.#fail('BadFrame', `a frame of the unknown kind ${kind}`)
+    } else if (kind < frameKind.hello || kind > frameKind.goodbye)
+      this.#fail('BadFrame', `a frame of the unknown kind ${kind}`)
     else return rest + 4
     return undefined
   }
