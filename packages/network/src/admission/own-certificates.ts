@@ -37,7 +37,7 @@ export class OwnCertificates {
    * Certificates that cannot be verified yet. They stay in memory, because on disk they could displace valid certificates. After a restart,
    * the sender sends them again.
    */
-  #waiting: readonly Uint8Array[] = []
+  #waiting: Uint8Array[] = []
   /** Each status request reads the certificates, and parsing them again would take a third of its time. */
   readonly #parsed = new WeakMap<Uint8Array, Certificate>()
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {
@@ -83,16 +83,9 @@ export class OwnCertificates {
     if (!this.#kept.some(each => Buffer.from(each).equals(bytes))) await this.#keep(bytes)
   }
 
-  /**
-   * Retries the certificates that could not be verified earlier. Call it after the trust documents have changed.
-   * @returns whether any certificate was accepted
-   */
-  async retry(): Promise<boolean> {
-    const waiting = this.#waiting
-    this.#waiting = []
-    const verdicts: Verdict<Certificate>[] = []
-    for (const bytes of waiting) verdicts.push(await this.offer(bytes))
-    return verdicts.some(each => each.verdict === 'accept')
+  /** Retries the certificates that could not be verified earlier. Call it after the trust documents have changed. */
+  async retry(): Promise<void> {
+    for (const bytes of this.#waiting.splice(0)) await this.offer(bytes)
   }
 
   /** Returns the certificate to announce. Without a valid one, it returns an expired one, so that others see a lapsed member. */

@@ -57,7 +57,7 @@ export class AddressBook {
     let added = false
     for (const { peer, addresses, lastSeenMs } of peers) {
       const known = this.#entries.get(peer)
-      const fresh = addresses.filter(each => known?.[source].includes(each) !== true && isDialable(each, peer))
+      const fresh = addresses.filter(each => known?.[source].includes(each) !== true && peerOf(each) === peer)
       if (peer === this.#self || fresh.length === 0) continue
       const entry = known ?? newEntry(peer, Math.min(lastSeenMs, this.#now()))
       // Keep earlier addresses too, because it is unknown which ones are current.
@@ -72,7 +72,7 @@ export class AddressBook {
   meet(peer: string, reported: readonly string[]): boolean {
     const addresses = reported
       .map(address => (address.endsWith(`/p2p/${peer}`) ? address : `${address}/p2p/${peer}`))
-      .filter(address => isDialable(address, peer))
+      .filter(address => peerOf(address) === peer)
       .slice(0, addressesPerPeerMax)
     if (peer === this.#self || addresses.length === 0) return false
     const { configured = [], addresses: before = [] } = this.#entries.get(peer) ?? {}
@@ -214,8 +214,4 @@ function newEntry(peer: string, lastSeenMs: number): Entry {
     failures: 0,
     notBeforeMs: 0
   }
-}
-
-function isDialable(address: string, peer: string): boolean {
-  return peerOf(address) === peer
 }

@@ -260,9 +260,8 @@ export class Announcements {
   }
 
   /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
-  onHeard(listener: HeardListener): () => void {
+  onHeard(listener: HeardListener): void {
     this.#listeners.add(listener)
-    return () => this.#listeners.delete(listener)
   }
 
   /** Sets the listener for gossip about a peer whose certificate is unknown. It should sync with the neighbour `from`. */

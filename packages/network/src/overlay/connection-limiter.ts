@@ -3,7 +3,7 @@ import { relayAddressOf } from '@instar/rpc'
 import type { Connection, ConnectionGater, MultiaddrConnection } from '@libp2p/interface'
 import { getNetConfig, isNetworkAddress } from '@libp2p/utils'
 import type { Multiaddr } from '@multiformats/multiaddr'
-import { BanList, type BannedPeer } from './ban-list.js'
+import { BanList } from './ban-list.js'
 import { excessConnections, Handshakes, type OpenConnection } from './excess-connections.js'
 import { connectionLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
@@ -24,7 +24,7 @@ export interface ConnectionLimiterInit {
 export class ConnectionLimiter {
   readonly #init: ConnectionLimiterInit
   readonly limits: typeof connectionLimits
-  readonly #bans: BanList
+  readonly bans: BanList
   readonly #handshakes: Handshakes
   readonly #newPerMachine: TokenBuckets
   readonly #open = new Map<string, Connection>()
@@ -34,7 +34,7 @@ export class ConnectionLimiter {
     this.limits = Object.freeze({ ...connectionLimits, ...init.limits })
     const { sameMachine, pendingPerMachineMax, perMachinePerSecond, perMachineAtOnce } = this.limits
     const perSecond = init.sameMachine ? sameMachine.perMachinePerSecond : perMachinePerSecond
-    this.#bans = new BanList(init.now)
+    this.bans = new BanList(init.now)
     this.#handshakes = new Handshakes(init.sameMachine ? sameMachine.pendingMax : pendingPerMachineMax)
     this.#newPerMachine = new TokenBuckets({
       perSecond,
@@ -46,7 +46,7 @@ export class ConnectionLimiter {
 
   /** The functions that libp2p calls at each step of a new connection. If one returns true, the connection is refused. */
   readonly gater: ConnectionGater = {
-    denyDialPeer: peer => this.#bans.has(peer.toString()),
+    denyDialPeer: peer => this.bans.has(peer.toString()),
     denyInboundConnection: connection => this.#isOverHostLimit(connection),
     denyInboundEncryptedConnection: peer => this.#isBanned(peer.toString()),
     denyInboundUpgradedConnection: (_peer, connection) => {
@@ -70,14 +70,6 @@ export class ConnectionLimiter {
     }
   }
 
-  ban(peer: string, reason: string, forMs: number): void {
-    this.#bans.add(peer, reason, forMs)
-  }
-
-  banned(): readonly BannedPeer[] {
-    return this.#bans.all()
-  }
-
   #isOverHostLimit(connection: MultiaddrConnection): boolean {
     const machine = machineOf(connection.remoteAddr)
     const reason = !this.#newPerMachine.take(machine)
@@ -91,7 +83,7 @@ export class ConnectionLimiter {
   }
 
   #isBanned(peer: string): boolean {
-    if (!this.#bans.has(peer)) return false
+    if (!this.bans.has(peer)) return false
     this.#init.refusals.count('connection', 'Banned', peer)
     return true
   }

@@ -330,7 +330,7 @@ export class Overlay {
    */
   ban(peer: string, reason: string, forMs: number = banLimits.liarMs): void {
     this.#init.log.warn({ peer, reason }, 'banned a peer that broke a rule')
-    this.#limiter.ban(peer, reason, forMs)
+    this.#limiter.bans.add(peer, reason, forMs)
     this.#hangUp(peer)
   }
 
@@ -341,7 +341,7 @@ export class Overlay {
   }
 
   banned(): readonly BannedPeer[] {
-    return this.#limiter.banned()
+    return this.#limiter.bans.all()
   }
 
   on(event: keyof OverlayEvents, listener: (peer: string) => void): () => void {

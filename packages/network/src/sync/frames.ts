@@ -83,19 +83,17 @@ export class Frames {
   }
 
   #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    return whileProgressing(this.#stream, this.#messageTimeoutMs, timeout => this.#run(operation, timeout))
-  }
-
-  async #run<T>(operation: (signal: AbortSignal) => Promise<T>, timeout: AbortSignal): Promise<T> {
-    try {
-      return await operation(AbortSignal.any([this.#signal, timeout]))
-    } catch (thrown) {
-      if (timeout.aborted) throw new PeerStalled(`no message in ${this.#messageTimeoutMs} ms`)
-      const { name } = thrown as Error
-      if (name.startsWith('InvalidDataLength')) throw new PeerLied('a message is larger than agreed')
-      // Requests and answers alternate, so the buffer overflows only if the other peer sends unsolicited messages.
-      if (name === 'StreamBufferError') throw new PeerLied('it sent more than was asked for')
-      throw new InstarError('Unreachable', `The exchange broke off: ${messageOf(thrown)}.`, { cause: thrown })
-    }
+    return whileProgressing(this.#stream, this.#messageTimeoutMs, async timeout => {
+      try {
+        return await operation(AbortSignal.any([this.#signal, timeout]))
+      } catch (thrown) {
+        if (timeout.aborted) throw new PeerStalled(`no message in ${this.#messageTimeoutMs} ms`)
+        const { name } = thrown as Error
+        if (name.startsWith('InvalidDataLength')) throw new PeerLied('a message is larger than agreed')
+        // Requests and answers alternate, so the buffer overflows only if the other peer sends unsolicited messages.
+        if (name === 'StreamBufferError') throw new PeerLied('it sent more than was asked for')
+        throw new InstarError('Unreachable', `The exchange broke off: ${messageOf(thrown)}.`, { cause: thrown })
+      }
+    })
   }
 }

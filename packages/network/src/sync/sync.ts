@@ -92,9 +92,8 @@ export class Sync {
   }
 
   /** Adds a listener that runs after each completed sync. A new peer starts its service only after its first sync. */
-  onSynced(listener: (peer: string, isNewcomer: boolean) => void): () => void {
+  onSynced(listener: (peer: string, isNewcomer: boolean) => void): void {
     this.#listeners.add(listener)
-    return () => this.#listeners.delete(listener)
   }
 
   #onHeard({ peer, newest, run }: Announcement, from: string, admission: Admission): void {

@@ -67,7 +67,7 @@ export class TrustService {
   constructor(init: TrustServiceInit) {
     this.#init = init
     this.#trusted = emptyTrust(init.network)
-    this.#news = new TrustChangeReporter({ network: init.network, log: init.log, onFact: fact => init.onFact(fact) })
+    this.#news = new TrustChangeReporter(init)
     this.#now = init.now ?? Date.now
   }
 
