@@ -1,7 +1,7 @@
 import type { Database } from '@instar/disk/level'
 import type { Access, EntrySource } from '../state/access.js'
-import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from '../state/layer.js'
-import { MergedEntries, storedEntries } from '../state/merged-entries.js'
+import { Layer, toBytes, type ByteKey, type KeyRange } from '../state/layer.js'
+import { storedEntries, mergedEntries } from '../state/merged-entries.js'
 import { writeLayerSynced } from '../state/store.js'
 
 /** Flush to disk when this many bytes are buffered, so that a large state never has to fit into memory. */
@@ -126,9 +126,7 @@ export class BuildAccess implements Access {
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
     this.#assertOpen()
     const layers = this.#writing === undefined ? [this.#gathered] : [this.#writing.layer, this.#gathered]
-    const writes = entriesOf(layers, range, reverse)
-    const stored = storedEntries(this.#db, range, { reverse, limit: writes.length === 0 ? limit : -1 })
-    return writes.length === 0 ? stored : new MergedEntries(stored, writes, reverse)
+    return mergedEntries(this.#db, layers, range, { reverse, limit })
   }
 
   begin(): void {

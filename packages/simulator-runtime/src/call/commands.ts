@@ -47,14 +47,8 @@ export class Commands {
     timer: Timer
   ): Promise<Uint8Array> {
     this.#assertRoom(serving)
-    return this.#queue(
-      serving,
-      facade,
-      method,
-      request,
-      this.#requests.remainingMs(request),
-      new FromTimer(serving, request, timer)
-    )
+    const remainingMs = this.#requests.remainingMs(request)
+    return this.#queue(serving, facade, method, request, remainingMs, new FromTimer(serving, request, timer))
   }
 
   /** Aborts all commands whose results are not being written yet. Returns how many were aborted. */

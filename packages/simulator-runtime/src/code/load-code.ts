@@ -60,8 +60,7 @@ export interface StepCode {
  * @throws InstarError BundleLoadFailed, which names class, version and cause
  */
 export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<unknown>): Promise<LoadedCode> {
-  const read = <T>(ref: CodeRef, name: string, take: (definition: Definition) => T): Promise<T> =>
-    readModule(ref, name, take, load)
+  const read = readerOf(load)
 
   let object = await read(plan.object, `${plan.className} version ${plan.object.version}`, definition =>
     objectCode(definition, plan)
@@ -115,39 +114,32 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
 
 /** Loads the code of one upgrade step. @throws InstarError BundleLoadFailed */
 export async function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promise<unknown>): Promise<StepCode> {
+  const read = readerOf(load)
   const earlier: StepCode[] = []
   const own = step.isOnlyIncluded === true ? [] : [{ ...step, version: step.to }]
   for (const each of step.included === undefined ? [] : [...step.included, ...own])
     earlier.push(
-      await readModule(
-        each,
-        `The migration of version ${each.version}`,
-        definition => migrationCode(definition, step),
-        load
-      )
+      await read(each, `The migration of version ${each.version}`, definition => migrationCode(definition, step))
     )
   const last = earlier.pop()
   // `verify` compares with the state that its own transform has read.
   if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
 
-  return readModule(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step), load)
+  return read(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step))
 }
 
-async function readModule<T>(
-  ref: CodeRef,
-  name: string,
-  take: (definition: Definition) => T,
-  load: (ref: CodeRef) => Promise<unknown>
-): Promise<T> {
-  try {
-    return take(toDefinition(await load(ref)))
-  } catch (error) {
-    const fault = machineFaultIn(error)
-    const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
-    const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
-    throw fault === undefined
-      ? new InstarError('BundleLoadFailed', `${name} cannot be loaded ${from}: ${messageOf(error)}`, options)
-      : new InstarError('BundleUnavailable', `${name} cannot be read ${from} now: ${messageOf(fault)}`, options)
+function readerOf(load: (ref: CodeRef) => Promise<unknown>) {
+  return async <T>(ref: CodeRef, name: string, take: (definition: Definition) => T): Promise<T> => {
+    try {
+      return take(toDefinition(await load(ref)))
+    } catch (error) {
+      const fault = machineFaultIn(error)
+      const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
+      const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
+      throw fault === undefined
+        ? new InstarError('BundleLoadFailed', `${name} cannot be loaded ${from}: ${messageOf(error)}`, options)
+        : new InstarError('BundleUnavailable', `${name} cannot be read ${from} now: ${messageOf(fault)}`, options)
+    }
   }
 }
 

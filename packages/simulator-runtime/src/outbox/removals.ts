@@ -12,7 +12,7 @@ interface Removal {
  * whether the call has run, and the failed attempt would store the call again.
  */
 export class Removals {
-  #pending: Removal[] = []
+  readonly #pending: Removal[] = []
   #requested = new AbortController()
 
   /** Is aborted while a request is pending, so that the delivery can end its pause. */
@@ -36,11 +36,8 @@ export class Removals {
   }
 
   #take(): readonly Removal[] {
-    const pending = this.#pending
-    if (pending.length === 0) return []
-    this.#pending = []
-    this.#requested = new AbortController()
-    return pending
+    if (this.#pending.length > 0) this.#requested = new AbortController()
+    return this.#pending.splice(0)
   }
 }
 

@@ -10,7 +10,7 @@ export interface LaneJob {
 export class Lane {
   readonly #waiting: LaneJob[] = []
   #running: LaneJob | undefined
-  #idle: Array<() => void> = []
+  readonly #idle: Array<() => void> = []
 
   get waiting(): number {
     return this.#waiting.length
@@ -51,13 +51,8 @@ export class Lane {
     void job.start().then(() => {
       this.#running = undefined
       const next = this.#waiting.shift()
-      if (next !== undefined) {
-        this.#run(next)
-        return
-      }
-      const idle = this.#idle
-      this.#idle = []
-      for (const resolve of idle) resolve()
+      if (next !== undefined) this.#run(next)
+      else for (const resolve of this.#idle.splice(0)) resolve()
     })
   }
 }

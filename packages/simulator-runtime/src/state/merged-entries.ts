@@ -1,9 +1,7 @@
 import { defined } from '@instar/core'
 import type { Database, Snapshot } from '@instar/disk/level'
 import type { EntrySource } from './access.js'
-import { toBytes, type ByteKey, type KeyRange } from './layer.js'
-
-type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
+import { toBytes, type ByteKey, type KeyRange, entriesOf, type Layer } from './layer.js'
 
 interface ReadOptions {
   readonly reverse: boolean
@@ -33,49 +31,39 @@ export function storedEntries(db: Database, range: KeyRange, options = inBulk): 
   }
 }
 
-/**
- * Merges stored entries with writes that are not stored yet. Both must have the same order. A write replaces the stored entry with the same
- * key.
- */
-export class MergedEntries implements EntrySource {
-  readonly #stored: EntrySource
-  readonly #writes: Writes
-  readonly #reverse: boolean
-  #at = 0
-  #ahead: Array<[ByteKey, Buffer]> = []
-  #ended = false
+/** Merges stored entries with the writes of `layers`, which are not stored yet. A write replaces the stored entry with the same key. */
+export function mergedEntries(db: Database, layers: readonly Layer[], range: KeyRange, how: ReadOptions): EntrySource {
+  const { reverse, limit } = how
+  const writes = entriesOf(layers, range, reverse)
+  if (writes.length === 0) return storedEntries(db, range, { reverse, limit })
+  const stored = storedEntries(db, range, { reverse, limit: -1 })
+  let at = 0
+  let ahead: Array<[ByteKey, Buffer]> = []
+  let ended = false
 
-  constructor(stored: EntrySource, writes: Writes, reverse: boolean) {
-    this.#stored = stored
-    this.#writes = writes
-    this.#reverse = reverse
-  }
-
-  async next(count: number): Promise<Array<[ByteKey, Buffer]>> {
+  async function next(count: number): Promise<Array<[ByteKey, Buffer]>> {
     const merged: Array<[ByteKey, Buffer]> = []
     while (merged.length < count) {
-      if (this.#ahead.length === 0 && !this.#ended) {
-        this.#ahead = (await this.#stored.next(count)).reverse()
-        this.#ended = this.#ahead.length === 0
+      if (ahead.length === 0 && !ended) {
+        ahead = (await stored.next(count)).reverse()
+        ended = ahead.length === 0
       }
-      const old = this.#ahead.at(-1)
-      const write = this.#writes[this.#at]
+      const old = ahead.at(-1)
+      const write = writes[at]
       if (old === undefined && write === undefined) break
-      if (write === undefined || (old !== undefined && (this.#reverse ? old[0] > write[0] : old[0] < write[0]))) {
+      if (write === undefined || (old !== undefined && (reverse ? old[0] > write[0] : old[0] < write[0]))) {
         merged.push(old as [ByteKey, Buffer])
-        this.#ahead.pop()
+        ahead.pop()
         continue
       }
-      if (old !== undefined && old[0] === write[0]) this.#ahead.pop()
+      if (old !== undefined && old[0] === write[0]) ahead.pop()
       if (write[1] !== null) merged.push([write[0], write[1]])
-      this.#at++
+      at++
     }
     return merged
   }
 
-  close(): Promise<void> {
-    return this.#stored.close()
-  }
+  return { next, close: () => stored.close() }
 }
 
 /** Reads a source to its end, in parts. Closes the source afterwards, even if the reader stops early. */

@@ -1,6 +1,6 @@
 import type { Access, EntrySource } from './access.js'
-import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
-import { MergedEntries, storedEntries } from './merged-entries.js'
+import { Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
+import { storedEntries, mergedEntries } from './merged-entries.js'
 import type { Epoch, Store } from './store.js'
 
 /** Access to the database that ends with its request. After `revoke`, every read and write throws the given error. */
@@ -137,9 +137,8 @@ export class CommandAccess extends Revocable implements Access {
   /** Like {@link entries}, but overlays the writes in `top`. */
   entriesUnder(top: Layer, range: KeyRange, reverse: boolean, limit: number): EntrySource {
     this.assertOpen()
-    const writes = entriesOf([...this.#store.layers(), this.layer, top], range, reverse)
-    const stored = storedEntries(this.#store.db, range, { reverse, limit: writes.length === 0 ? limit : -1 })
-    return this.guarded(writes.length === 0 ? stored : new MergedEntries(stored, writes, reverse))
+    const layers = [...this.#store.layers(), this.layer, top]
+    return this.guarded(mergedEntries(this.#store.db, layers, range, { reverse, limit }))
   }
 }
 
@@ -213,9 +212,7 @@ export class ViewAccess extends Revocable implements Access {
  * Refuses all state access by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must not read
  * either, because commands can run between two reads. Instead, a flow calls queries and commands of its own object (§9).
  */
-export class FlowAccess implements Access {
-  readonly underWay = 0
-
+export class FlowAccess extends Revocable implements Access {
   read(): never {
     throw new TypeError('a flow cannot use its state directly: read and change it by ctx.self(contract).method(…)')
   }
@@ -228,15 +225,7 @@ export class FlowAccess implements Access {
     return this.read()
   }
 
-  begin(): never {
+  override begin(): never {
     return this.read()
-  }
-
-  end(): void {
-    // Nothing to do: `begin` always throws, so no operation is ever in progress.
-  }
-
-  revoke(): void {
-    // Nothing to do, because a flow never gets direct access to the state.
   }
 }

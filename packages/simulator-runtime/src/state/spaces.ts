@@ -90,7 +90,6 @@ export async function deleteOtherSpaces(
       gte = lte
     }
   }
-  return deleted
 }
 
 async function nextSpace(db: Database, from: ByteKey): Promise<string | undefined> {

@@ -34,7 +34,7 @@ export class Store {
   #epoch: Epoch = newEpoch()
   #scheduled = false
   #broken: { readonly error: unknown } | undefined
-  #idle: Array<() => void> = []
+  readonly #idle: Array<() => void> = []
   readonly #listeners = new Set<(layer: Layer) => void>()
   /** True if the next batch must be synced, even if the class does not require it. */
   #syncNext = false
@@ -210,10 +210,7 @@ export class Store {
   }
 
   #notifyIdle(): void {
-    if (this.#flushing !== undefined) return
-    const waiting = this.#idle
-    this.#idle = []
-    for (const resolve of waiting) resolve()
+    if (this.#flushing === undefined) for (const resolve of this.#idle.splice(0)) resolve()
   }
 }
 
