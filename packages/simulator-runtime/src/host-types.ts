@@ -141,11 +141,7 @@ export interface OutgoingCall {
 }
 
 /** An outgoing call that has ended with a success or an error. */
-export interface EndedCall {
-  /** The version of the code that has made the call. */
-  readonly version: number
-  readonly peer: string
-  readonly method: string
+export interface EndedCall extends Pick<OutgoingCall, 'version' | 'peer' | 'method'> {
   /** `ok` includes an error that the contract declares. */
   readonly outcome: 'ok' | CallErrorCode
 }

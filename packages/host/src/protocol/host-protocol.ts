@@ -16,7 +16,8 @@ import type {
   TakenOver,
   TimerControl,
   TimerInfo,
-  TimerSelection
+  TimerSelection,
+  HostRuntimeInit
 } from '@instar/simulator-runtime/host'
 import type { OutgoingTally, StageDetail } from '@instar/driver'
 
@@ -97,15 +98,10 @@ export interface HostEvents {
   crashed: string
 }
 
-export interface LoadRequest {
-  readonly plan: HostPlan
-  readonly network: string
-  /** The id of this peer. A rehearsal has none. */
-  readonly peer?: string | undefined
+export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 'peer' | 'stateDirectory'> {
   readonly config: ConfigValues
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>
-  readonly stateDirectory: string
   /**
    * The kind of rehearsal, if any. `true` runs new code on an empty state, without calls to other peers. `copy` runs the transform on a
    * copy of the real state.

@@ -4,8 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { defined, InstarError, type CodeRef, type HostPlan, messageOf } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc'
-import type { ConfigValues } from '@instar/simulator-runtime'
-import type { SimulationFailed } from '@instar/simulator-runtime/host'
+import type { HostRuntimeInit } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import {
   followLines,
@@ -29,27 +28,21 @@ import {
 import type { HostRecord } from './host-record.js'
 
 /** The options that a `HostManager` and its host processes have in common. */
-export interface SharedHostInit {
-  /** The directory of the state database. */
-  readonly stateDirectory: string
+export interface SharedHostInit extends Pick<
+  HostRuntimeInit,
+  'stateDirectory' | 'network' | 'peer' | 'onBroken' | 'onTimers'
+> {
   /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** The id of the network. The host refuses a state that belongs to another network. */
-  readonly network: string
-  /** The id of this peer. A rehearsal has none. */
-  readonly peer?: string | undefined
   /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
   readonly members?: (() => string) | undefined
   readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
-  readonly onBroken?: (error: InstarError) => void
   /** Gets the event `exception` without secrets. Its shape is unchecked. */
   readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
   readonly watch?: WatchLimits
-  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
-  readonly onTimers?: (revisions: readonly number[]) => void
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
   readonly openMs?: number
   readonly sandbox?: Sandbox | undefined
@@ -59,15 +52,10 @@ export interface SharedHostInit {
   readonly dieAfterCommand?: number | undefined
 }
 
-export interface HostProcessInit extends SharedHostInit {
-  readonly plan: HostPlan
-  /** The operator's configuration values. Default: none. */
-  readonly config?: ConfigValues
+export interface HostProcessInit
+  extends SharedHostInit, Pick<HostRuntimeInit, 'plan' | 'config' | 'onSimulationFailed' | 'onUnreadable' | 'onBuilt'> {
   readonly onCall?: CallHandler
-  readonly onSimulationFailed?: (failed: SimulationFailed) => void
-  readonly onUnreadable?: (cause: string) => void
   readonly onCallsEnded?: (tally: OutgoingTally) => void
-  readonly onBuilt?: (revision: number) => void
   /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   /** The port on which a debugger can attach. Default: none. */

@@ -31,9 +31,7 @@ export interface HostEnding {
   readonly culprit: ServedCall | undefined
 }
 
-interface Blame {
-  readonly className: string
-  readonly revision: number
+interface Blame extends Running {
   readonly role: FacadeDescription['role']
   readonly method: string
   /** The service methods that were on the stack, innermost first. A call to any of these methods may have caused the exit. */

@@ -1,4 +1,4 @@
-import { defined, InstarError, type Verdict } from '@instar/core'
+import { defined, InstarError } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Credentials } from './credentials.js'
 import type { Liveness } from '../liveness/liveness.js'
@@ -13,6 +13,7 @@ import { differencesFor, requestFor, stampOf, stampsOf } from './compare-rosters
 import { bucketCountFor, digestOf } from './digest.js'
 import { PeerLied, type Frames } from './frames.js'
 import { addressesMax, firstPage, type Details, type Hello, type Pull, type SyncMessage } from './messages.js'
+import { type AdmissionService } from '../admission/admission-service.js'
 
 export interface ExchangeInit {
   readonly overlay: Overlay
@@ -25,11 +26,7 @@ export interface ExchangeInit {
   readonly pulledBytesMax?: number
   readonly now?: () => number
   /** Provides the certificates to send to the other peer, and accepts certificates from that peer. */
-  readonly certificates?: {
-    waitingFor(peer: string): readonly Uint8Array[]
-    offer(bytes: Uint8Array): Promise<Verdict<unknown>>
-    confirm(bytes: Uint8Array): Promise<Uint8Array | undefined>
-  }
+  readonly certificates?: Pick<AdmissionService, 'waitingFor' | 'offer' | 'confirm'>
   /** Decides who gets command lines and details. Without it, no peer gets them. */
   readonly credentials?: Credentials
   /** Returns what this peer gives to support members. */

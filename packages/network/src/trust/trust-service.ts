@@ -28,17 +28,14 @@ import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
 import { auditOf, newestOf } from './audit-entries.js'
-import type { StoredTrust } from '../store/store.js'
+import type { StoredTrust, Store } from '../store/store.js'
 import { TrustChangeReporter, type TrustFact } from './trust-change-reporter.js'
 
 export interface TrustServiceInit {
   readonly network: string
   /** The documents that `instar network create` wrote, in any order. Empty for a peer that gets its documents from other peers. */
   readonly documents?: readonly Uint8Array[]
-  readonly store: {
-    readTrust(): Promise<StoredTrust | undefined>
-    writeTrust(trust: Omit<StoredTrust, 'set'>): Promise<number>
-  }
+  readonly store: Pick<Store, 'readTrust' | 'writeTrust'>
   readonly audit: Pick<AuditLog, 'append' | 'refused' | 'setAtStart'>
   readonly now?: () => number
   readonly log: Logger

@@ -1,5 +1,4 @@
 import { CallError } from '@instar/core'
-import type { Configs } from '../code/configs.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { deadlineExceeded, upgrading } from '../code/failures.js'
 import type { Simulations } from '../code/simulations.js'
@@ -14,7 +13,6 @@ import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
 import { Moment } from './context.js'
 import type { Arguments } from './dispatch.js'
-import type { ProgramClient } from './program-client.js'
 import type { ScopeInit } from './scope.js'
 
 export interface Serving {
@@ -25,12 +23,12 @@ export interface Serving {
   readonly timers: Timers
 }
 
-export interface RequestsInit extends Pick<HostRuntimeInit, 'peer' | 'now' | 'random' | 'outgoing' | 'onCallEnded'> {
+export interface RequestsInit
+  extends
+    Pick<HostRuntimeInit, 'peer' | 'now' | 'random' | 'outgoing' | 'onCallEnded'>,
+    Pick<ScopeInit, 'configs' | 'program' | 'deadlines'> {
   readonly members: () => MemberList
-  readonly configs: Configs
-  readonly program: ProgramClient
   readonly limits: HostRuntimeLimits
-  readonly deadlines: Deadlines
 }
 
 export class Requests {

@@ -18,11 +18,8 @@ import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
 import { runShadows, isolated } from './shadows.js'
 import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
 
-export interface ScopeInit extends ExternalCallsInit {
+export interface ScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
   readonly access: RequestAccess
-  readonly caller: string
-  readonly id: string
-  readonly members: MemberList
   readonly moment: Moment
   readonly configs: Configs
   readonly program: ProgramClient

@@ -51,13 +51,9 @@ export function hasExpired(
 }
 
 /** A call in the outbox, as an operator sees it. The arguments are left out, because they may be private. */
-export interface QueuedCall {
+export interface QueuedCall extends Pick<StoredSend, 'peer' | 'className' | 'version' | 'method'> {
   /** Identifies the call, also across restarts. */
   readonly id: string
-  readonly peer: string
-  readonly className: string
-  readonly version: number
-  readonly method: string
   /** When the call was queued, in milliseconds since 1970. */
   readonly queuedMs: number
   /** How often this host process has tried to send the call. */

@@ -2,20 +2,15 @@ import { createHash } from 'node:crypto'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
+import { type OutgoingCall } from '../host-types.js'
 
 /** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
-export interface Send {
-  readonly peer: string
-  readonly className: string
-  /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
-  readonly version: number
+export interface Send extends Pick<
+  OutgoingCall,
+  'peer' | 'className' | 'version' | 'method' | 'args' | 'hops' | 'trail'
+> {
   /** The id of the called contract, which decides at which version the call arrives (R2). */
   readonly contractId: string | undefined
-  readonly method: string
-  readonly args: Uint8Array
-  /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
-  readonly hops: number
-  readonly trail: string
 }
 
 /** A stored call, with the session and sequence number that all its attempts use (§12). */

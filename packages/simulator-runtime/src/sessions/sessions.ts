@@ -1,7 +1,7 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
 import type { Database } from '@instar/disk/level'
-import type { HostRuntimeLimits } from '../host-types.js'
+import type { HostRuntimeLimits, CallRequest } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import { busy } from '../code/failures.js'
 import {
@@ -20,14 +20,8 @@ export type SessionLimits = Pick<
   'sessionsMax' | 'outcomesMax' | 'sessionWindow' | 'keptAnswerBytesMax'
 >
 
-export interface SessionRequest {
-  readonly caller: string
+export interface SessionRequest extends Pick<CallRequest, 'caller' | 'seq' | 'doneBelow' | 'isRepeat' | 'method'> {
   readonly session: string
-  readonly seq: number
-  readonly doneBelow: number
-  /** True if the caller has sent this request before, which means that it may already have run. */
-  readonly isRepeat?: boolean | undefined
-  readonly method: string
 }
 
 /**

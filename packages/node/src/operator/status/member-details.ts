@@ -10,16 +10,14 @@ import {
 import type { Credentials, Details, Sync } from '@instar/network'
 import type { Logger } from 'pino'
 import * as z from 'zod'
+import { type Store } from '@instar/network/store'
 import { monoMs, readNow } from '../../clock.js'
 
 export interface MemberDetailsInit {
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly sync: Pick<Sync, 'askForDetails'>
   readonly credentials: Pick<Credentials, 'isPrivate' | 'mayReadDetails'>
-  readonly store: {
-    readValue(key: string): Promise<Uint8Array | undefined>
-    writeValue(key: string, value: Uint8Array): Promise<void>
-  }
+  readonly store: Pick<Store, 'readValue' | 'writeValue'>
   readonly onName: () => void
   readonly log: Logger
 }
