@@ -14,8 +14,6 @@ import { syncProtocol, type Details } from './messages.js'
 import { Serving } from './serving.js'
 
 export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead' | 'addresses'> {
-  /** How long a peer is allowed to take for one message. A slower peer is banned for a short time. Default 10 s. */
-  readonly messageTimeoutMs?: number
   readonly limits?: Partial<typeof syncLimits>
   readonly refusals?: Refusals
   readonly random?: () => number
@@ -45,7 +43,6 @@ export class ExchangeRunner {
   readonly #slots: Record<'admitted' | 'others', LimitFunction>
   readonly #stopped = new AbortController()
   readonly #exchange: ExchangeInit
-  readonly #messageTimeoutMs: number
   readonly #limits: typeof syncLimits
   readonly #doubts: FalseClaimBackoff
   readonly #serving: Serving
@@ -53,7 +50,6 @@ export class ExchangeRunner {
   constructor(init: ExchangeRunnerInit) {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
-    this.#messageTimeoutMs = init.messageTimeoutMs ?? this.#limits.messageMs
     this.#slots = { admitted: pLimit(this.#limits.pullsMax), others: pLimit(this.#limits.pullsMax) }
     this.#exchange = {
       ...init,
@@ -118,14 +114,14 @@ export class ExchangeRunner {
   }
 
   /** Like `pullOnClaim`, but does not wait, and only logs a failure. */
-  pullSoon(peer: string): void {
+  protected pullSoon(peer: string): void {
     this.pullOnClaim(peer).catch((thrown: unknown) => {
       this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed')
     })
   }
 
   /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
-  pullFromCopies(peer: string): void {
+  protected pullFromCopies(peer: string): void {
     const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     const exchange = (stream: Stream) => this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
     this.#init.overlay
@@ -142,7 +138,7 @@ export class ExchangeRunner {
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
-  pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
+  protected pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
     const { overlay, random = Math.random } = this.#init
     const peers = [...overlay.neighbours()].filter(each => !this.#doubts.has(each) && condition(each))
     return peers[Math.floor(random() * peers.length)]
@@ -183,7 +179,7 @@ export class ExchangeRunner {
 
   /** Runs `talk` on a stream that this peer has opened. Then closes the stream, or aborts it if `talk` has failed. */
   async #converse<T>(stream: Stream, signal: AbortSignal, talk: (frames: Frames) => Promise<T>): Promise<T> {
-    const frames = new Frames(stream, this.#messageTimeoutMs, signal)
+    const frames = new Frames(stream, this.#limits.messageMs, signal)
     const result = await talk(frames).catch((thrown: unknown) => {
       stream.abort(thrown as Error)
       throw thrown
@@ -213,7 +209,7 @@ export class ExchangeRunner {
     }
     const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     try {
-      const frames = new Frames(stream, this.#messageTimeoutMs, limit, bytes => served.sent(bytes))
+      const frames = new Frames(stream, this.#limits.messageMs, limit, bytes => served.sent(bytes))
       await serve(this.#exchange, frames, peer)
       frames.close()
     } catch (thrown) {
@@ -243,7 +239,7 @@ export class ExchangeRunner {
   }
 
   /** Whether the peer is admitted. A peer of the ticket counts too, because a newcomer cannot check certificates yet. */
-  isAdmitted(peer: string): boolean {
+  protected isAdmitted(peer: string): boolean {
     const { announcements } = this.#init
     return announcements.namedPeers.has(peer) || announcements.isAdmitted(peer)
   }
