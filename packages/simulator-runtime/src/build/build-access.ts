@@ -17,9 +17,9 @@ export class OldAccess implements Access {
   /** @param onUnread called when a read fails. A failed read invalidates the transform's result, even if the transform catches the error. */
   constructor(
     db: Database,
-    assertOpen: () => void,
-    onRead: (entries: number) => void,
-    onUnread: (error: unknown) => void
+    onUnread: (error: unknown) => void,
+    assertOpen: () => void = () => undefined,
+    onRead: (entries: number) => void = () => undefined
   ) {
     this.#db = db
     this.#assertOpen = assertOpen

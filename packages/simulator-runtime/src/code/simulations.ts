@@ -28,7 +28,6 @@ export type Served = Pick<SimulationsInit, 'code' | 'className' | 'meta' | 'onTr
 export interface Without {
   readonly meta: StateMeta
   readonly chain: Chain
-  readonly failures: readonly SimulationFailure[]
 }
 
 /**
@@ -123,7 +122,7 @@ export class Simulations {
       }
     }
     const meta = { ...this.#meta, withdrawn, spaces: { ...this.#meta.spaces, ...spaces } }
-    return { meta, chain: chainOf(this.#served.code, meta), failures }
+    return { meta, chain: chainOf(this.#served.code, meta) }
   }
 
   /** Stops serving the versions that have failed, and adds the new `meta` to the batch. */

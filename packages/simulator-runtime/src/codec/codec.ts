@@ -41,6 +41,17 @@ export function decodeValue(bytes: Uint8Array): unknown {
   }
 }
 
+/** Decodes the fields of a stored record. A damaged record has no fields. */
+export function decodeFields(bytes: Uint8Array): readonly unknown[] {
+  try {
+    const fields = decodeValue(bytes)
+    return Array.isArray(fields) ? fields : []
+  } catch {
+    // Each caller treats missing fields as damage.
+    return []
+  }
+}
+
 /** Throws for values that msgpackr would drop without an error, and for circular structures, which would overflow its stack. */
 function assertPlain(value: unknown, depth: number): void {
   if (typeof value === 'function' || typeof value === 'symbol')

@@ -64,10 +64,11 @@ export async function runTransform(
   }
   const controller = new AbortController()
   let unread: { readonly error: unknown } | undefined
-  const old = new OldAccess(db, assertOpen, onRead, error => {
+  const onUnread = (error: unknown): void => {
     // Ignore errors after the end of the transform.
     if (over === undefined) unread ??= { error }
-  })
+  }
+  const old = new OldAccess(db, onUnread, assertOpen, onRead)
   const built = new BuildAccess(db, assertOpen)
   const { promise: stopped, reject } = Promise.withResolvers<never>()
   const stop = (error: InstarError): void => {

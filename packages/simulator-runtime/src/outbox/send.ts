@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { decodeValue, encodeValue } from '../codec/codec.js'
+import { encodeValue, decodeFields } from '../codec/codec.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
 import { type OutgoingCall } from '../host-types.js'
@@ -73,15 +73,9 @@ export function encodeSend(send: StoredSend): Buffer {
 
 /** Returns `undefined` for a record that this release cannot read. */
 export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
-  let record: unknown
-  try {
-    record = decodeValue(bytes)
-  } catch {
-    return undefined
-  }
-  if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent] =
-    record as unknown[]
+  const record = decodeFields(bytes)
+  if (record[0] !== format) return undefined
+  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent] = record
   const isWhole =
     [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
     [seq, at, version, hops].every(each => typeof each === 'number') &&

@@ -19,12 +19,7 @@ export async function verifyStep(
 ): Promise<void> {
   if (verify === undefined) return
   let unread: unknown
-  const access = new OldAccess(
-    db,
-    () => undefined,
-    () => undefined,
-    error => (unread ??= error)
-  )
+  const access = new OldAccess(db, error => (unread ??= error))
   const view = (space: string | undefined): View => viewOf(access, space ?? `${to.spaces.object}.none`)
   const states = {
     oldState: view(from.spaces.object),

@@ -1,6 +1,6 @@
 import { CallError, defined, isCallErrorCode, type CallErrorDetail, InFlightMap, invariant } from '@instar/core'
 import type { Database } from '@instar/disk/level'
-import { decodeValue, encodeValue } from '../codec/codec.js'
+import { encodeValue, decodeFields } from '../codec/codec.js'
 import { Layer, type ByteKey, toBytes } from '../state/layer.js'
 import { storedEntries, partsOf } from '../state/merged-entries.js'
 
@@ -118,13 +118,7 @@ function headOf(record: Buffer): RecordHead {
 }
 
 function bodyOf(record: Buffer | undefined): readonly unknown[] {
-  try {
-    const body = record === undefined ? undefined : decodeValue(record.subarray(headBytes))
-    return Array.isArray(body) ? body : []
-  } catch {
-    // Return an empty list, which the caller treats as an unreadable record.
-    return []
-  }
+  return record === undefined ? [] : decodeFields(record.subarray(headBytes))
 }
 
 function plainDetail(detail: CallErrorDetail): Record<string, unknown> {

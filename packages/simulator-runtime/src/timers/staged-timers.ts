@@ -1,14 +1,15 @@
 import { toTimerCaller } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
-import type { Contract } from '../contract/contract.js'
+import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
-import type { Facade, FacadeMethod } from '../code/facade.js'
+import type { Facade } from '../code/facade.js'
 import { calledContract, outOfContract } from '../code/failures.js'
 import { validate } from '../code/validate.js'
 import { stagePrefixOf } from '../outbox/send.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
 import { anyRevision, membersTimerName, type Timer } from './timer.js'
+import { stubOfPeer } from '../call/peer-calls.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096
@@ -57,14 +58,10 @@ export class StagedTimers {
       isDate: atMs !== undefined,
       writtenMs: this.#nowMs
     }
-    const stub: Record<string, (...args: unknown[]) => void> = {}
-    for (const method of methodsOf(contract)) {
-      if (method.kind === 'query') continue
-      stub[method.name] = (...args) => {
-        const call = { revision, method: method.name, args: encodeArguments(facade, method, args) }
-        this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
-      }
-    }
+    const stub = stubOfPeer(contract, ['command', 'flow'], (method, { input }, args) => {
+      const call = { revision, method, args: encodeArguments(facade, method, input, args) }
+      this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
+    })
     this.#unusedStubs.set(stub, facade)
     // Mark the stub as used as soon as a method is accessed. If evaluating the arguments throws, the method is never called, and that must
     // not be reported as a forgotten call.
@@ -112,12 +109,6 @@ export class StagedTimers {
   }
 }
 
-type TimerMethod = Pick<FacadeMethod, 'name' | 'kind' | 'input'>
-
-function methodsOf({ methods }: Contract): TimerMethod[] {
-  return Object.entries(methods).map(([name, { kind, input }]) => ({ name, kind, input: input['~standard'] }))
-}
-
 function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {
   // Reject lone UTF-16 surrogates, because encoding replaces them and would change the timer's name.
   if (typeof name !== 'string' || name === '' || name.length > nameLengthMax || /\p{Surrogate}/u.test(name))
@@ -130,10 +121,9 @@ function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string
   return everyMs !== undefined && everyMs < everyMsMin ? `everyMs must be at least ${everyMsMin}` : undefined
 }
 
-function encodeArguments(facade: Facade, method: TimerMethod, args: readonly unknown[]): Uint8Array {
-  const refuse = (flaw: string): Error =>
-    outOfContract(facade, 'ctx.setTimer', `the arguments for ${method.name} ${flaw}`)
-  const valid = validate(method.input, args, flaw => refuse(`are invalid: ${flaw}`))
+function encodeArguments(facade: Facade, method: string, input: ArgumentsSchema, args: readonly unknown[]): Uint8Array {
+  const refuse = (flaw: string): Error => outOfContract(facade, 'ctx.setTimer', `the arguments for ${method} ${flaw}`)
+  const valid = validate(input['~standard'], args, flaw => refuse(`are invalid: ${flaw}`))
   // Do not wait for an asynchronous validator, because the arguments are validated again when the timer runs.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeValue(args)

@@ -1,5 +1,5 @@
 import { backoffMs } from '@instar/core'
-import { decodeValue, encodeValue } from '../codec/codec.js'
+import { encodeValue, decodeFields } from '../codec/codec.js'
 
 /** A scheduled call to one of the object's own commands or flows. All timestamps are in milliseconds since 1970. */
 export interface Timer {
@@ -78,15 +78,9 @@ export function encodeTimer(timer: Timer): Buffer {
 
 /** Returns `undefined` for a record that this release cannot read. */
 export function decodeTimer(bytes: Uint8Array): Timer | undefined {
-  let record: unknown
-  try {
-    record = decodeValue(bytes)
-  } catch {
-    return undefined
-  }
-  if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller, sent] =
-    record as unknown[]
+  const record = decodeFields(bytes)
+  if (record[0] !== format) return undefined
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller, sent] = record
   const isWhole =
     [name, method, caller].every(each => typeof each === 'string') &&
     [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
