@@ -200,8 +200,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     ...defined({
       everyMs: init.syncEveryMs,
       random: init.syncRandom,
-      messageTimeoutMs: init.messageTimeoutMs,
-      limits: init.syncLimits
+      limits: { ...init.syncLimits, ...defined({ messageMs: init.messageTimeoutMs }) }
     }),
     refusals,
     ...defined({ now: init.now }),

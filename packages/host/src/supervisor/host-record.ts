@@ -101,10 +101,8 @@ function entryOf(pid: number): string | undefined {
     const fields = statFields(stat)
     const [state, startTicks] = [fields[0], fields[19]]
     if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
-    return JSON.stringify({
-      boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(),
-      startTicks
-    } satisfies Entry)
+    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
+    return JSON.stringify({ boot, startTicks } satisfies Entry)
   } catch {
     // There is no such process, or the system has no /proc.
     return undefined

@@ -5,10 +5,11 @@ import type { CommandAccess } from '../state/request-access.js'
 import { type OutgoingCall } from '../host-types.js'
 
 /** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
-export interface Send extends Pick<
-  OutgoingCall,
-  'peer' | 'className' | 'version' | 'method' | 'args' | 'hops' | 'trail'
-> {
+export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method' | 'args' | 'trail'> {
+  /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
+  readonly version: number
+  /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
+  readonly hops: number
   /** The id of the called contract, which decides at which version the call arrives (R2). */
   readonly contractId: string | undefined
 }
