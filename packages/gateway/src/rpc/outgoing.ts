@@ -8,16 +8,12 @@ import {
   supersederOf,
   versionsWithContract
 } from '@instar/core'
-import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
+import { Caller, type Call, type Channel, type ChannelPool, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { type OutgoingCall } from '@instar/simulator-runtime/host'
 import type { Router } from './router.js'
 
-export interface CallOut extends Call {
-  readonly peer: string
-  readonly hops: number
-  readonly trail: string
-  readonly signal: AbortSignal
-  readonly request?: RequestId
+export interface CallOut extends Omit<OutgoingCall, 'kind'>, Pick<Call, 'kind'> {
   /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
   readonly contractId?: string
 }

@@ -100,12 +100,8 @@ export function toFrames(value: unknown): readonly StackFrame[] {
   return value.slice(0, framesMax).flatMap((each: unknown) => {
     const { function: name, of } = (each ?? {}) as Record<string, unknown>
     if (typeof name !== 'string') return []
-    return [
-      {
-        function: name.slice(0, nameCharactersMax),
-        ...defined({ of: typeof of === 'string' ? of.slice(0, nameCharactersMax) : undefined })
-      }
-    ]
+    const frame = { function: name.slice(0, nameCharactersMax) }
+    return typeof of === 'string' ? { ...frame, of: of.slice(0, nameCharactersMax) } : frame
   })
 }
 

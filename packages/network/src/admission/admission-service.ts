@@ -162,7 +162,10 @@ export class AdmissionService {
   /** Verifies a certificate that a neighbour sent. Accepts it only if it is for this peer. */
   async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const verdict = await this.#certificates.offer(bytes)
-    if (verdict.verdict === 'accept') this.#receivedOwn(verdict.value)
+    if (verdict.verdict !== 'accept') return verdict
+    const { serial, expiresMs } = verdict.value
+    this.#init.log.info({ serial, expires: toIsoEnd(expiresMs) }, 'this peer received a certificate')
+    this.#checkOwn()
     return verdict
   }
 
@@ -223,11 +226,6 @@ export class AdmissionService {
     const { peer: self, trust } = this.#init
     const named = this.#certificates.unconfirmed()?.certificate.awaits ?? []
     return named.filter(peer => peer !== self && !isPeerRevoked(trust.state(), peer))
-  }
-
-  #receivedOwn({ serial, expiresMs }: Certificate): void {
-    this.#init.log.info({ serial, expires: toIsoEnd(expiresMs) }, 'this peer received a certificate')
-    this.#checkOwn()
   }
 
   #trustChanged(): void {

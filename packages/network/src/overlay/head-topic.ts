@@ -1,4 +1,4 @@
-import { accept, ignore, messageOf, sha256Hex, type Verdict } from '@instar/core'
+import { accept, ignore, messageOf, sha256Hex, type Verdict, createThrottle } from '@instar/core'
 import type { Logger } from 'pino'
 import { waitAtMost } from '@instar/rpc'
 import type { TrustService } from '../trust/trust-service.js'
@@ -32,7 +32,7 @@ export class HeadTopic {
   #planned: NodeJS.Timeout | undefined
   #plannedAtMs: number | undefined
   readonly #held: { readonly from: string; readonly bytes: number }[] = []
-  readonly #nudgedAtMs = new Map<string, number>()
+  readonly #isNudgeDue = createThrottle<string>({ spanMs: nudgeMs, now: () => Date.now(), keysMax: 1000 })
 
   constructor(init: HeadTopicInit) {
     this.#init = init
@@ -149,11 +149,7 @@ export class HeadTopic {
 
   /** Syncs with a neighbour whose documents are outdated, to bring that neighbour up to date. */
   #nudge(from: string): void {
-    const nowMs = Date.now()
-    if (nowMs - (this.#nudgedAtMs.get(from) ?? 0) < nudgeMs) return
-    if (this.#nudgedAtMs.size >= 1000) this.#nudgedAtMs.clear()
-    this.#nudgedAtMs.set(from, nowMs)
-    this.#pullSoon(from)
+    if (this.#isNudgeDue(from)) this.#pullSoon(from)
   }
 
   #pullSoon(from: string): void {

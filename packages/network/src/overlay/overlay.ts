@@ -1,3 +1,4 @@
+import { EventEmitter } from 'node:events'
 import { defined, messageOf, shortPeer, unlessAborted } from '@instar/core'
 import {
   Connector,
@@ -71,7 +72,7 @@ export class Overlay {
   readonly #gossip: Gossip
   readonly #dialler: Neighbours
   readonly #monitor: ConnectionMonitor
-  readonly #listeners = new Map<keyof OverlayEvents, Set<(peer: string) => void>>()
+  readonly #events = new EventEmitter<Record<keyof OverlayEvents, [peer: string]>>().setMaxListeners(0)
   readonly #connector: Connector
   readonly #reachability: Reachability
   readonly #detours: Detours
@@ -122,12 +123,12 @@ export class Overlay {
       ...{ ...init, node, refusals, now },
       isAdmitted: peer => this.#isAdmitted(peer),
       candidates: () => this.#relayCandidates(),
-      onAddresses: () => this.#emit('moved', this.peerId)
+      onAddresses: () => this.#events.emit('moved', this.peerId)
     })
     this.#detours = new Detours({
       ...{ node, connector: this.#connector, book: this.#book, log: init.log },
       neighbours: neighbourIds,
-      onRepair: peer => this.#emit('neighbour', peer)
+      onRepair: peer => this.#events.emit('neighbour', peer)
     })
   }
 
@@ -345,9 +346,8 @@ export class Overlay {
   }
 
   on(event: keyof OverlayEvents, listener: (peer: string) => void): () => void {
-    const all = this.#listeners.get(event) ?? new Set()
-    this.#listeners.set(event, all.add(listener))
-    return () => all.delete(listener)
+    this.#events.on(event, listener)
+    return () => this.#events.off(event, listener)
   }
 
   async #connectTo(peer: string): Promise<Connection> {
@@ -360,7 +360,7 @@ export class Overlay {
       return await this.#connector.connect(peer, [...known, ...guessed])
     } catch (thrown) {
       const errors = thrown instanceof DialFailure ? thrown.failures.filter(each => known.includes(each.address)) : []
-      if (this.#book.noteErrors(peer, errors)) this.#emit('unreachable', peer)
+      if (this.#book.noteErrors(peer, errors)) this.#events.emit('unreachable', peer)
       throw thrown
     }
   }
@@ -393,15 +393,15 @@ export class Overlay {
   #meet(peer: string, addresses: readonly string[]): void {
     if (!this.#book.meet(peer, addresses)) return
     if (this.#book.all().length <= savedAtOnceMax) void this.#save()
-    this.#emit('moved', peer)
+    this.#events.emit('moved', peer)
   }
 
   #listen(): void {
     this.#node.addEventListener('connection:open', ({ detail }) => this.#limiter.opened(detail))
-    this.#node.addEventListener('peer:connect', ({ detail }) => this.#emit('connected', detail.toString()))
+    this.#node.addEventListener('peer:connect', ({ detail }) => this.#events.emit('connected', detail.toString()))
     this.#node.addEventListener('peer:disconnect', ({ detail }) => {
       this.#removeNeighbour(detail.toString())
-      this.#emit('disconnected', detail.toString())
+      this.#events.emit('disconnected', detail.toString())
       forgetPeerLater(this.#node, detail, this.#init.log)
       this.#dialler.maintain()
     })
@@ -417,18 +417,14 @@ export class Overlay {
     this.#neighbourIds.add(peer)
     this.#book.reached(peer)
     this.#reachability.reservations.maintain()
-    this.#emit('neighbour', peer)
+    this.#events.emit('neighbour', peer)
   }
 
   #removeNeighbour(peer: string): void {
     if (!this.#neighbourIds.delete(peer)) return
     this.#book.left(peer)
     if (this.#neighbourIds.size === 0) this.#aloneSinceMs = this.#now()
-    this.#emit('left', peer)
-  }
-
-  #emit(event: keyof OverlayEvents, peer: string): void {
-    for (const listener of this.#listeners.get(event) ?? []) listener(peer)
+    this.#events.emit('left', peer)
   }
 
   async #save(): Promise<void> {

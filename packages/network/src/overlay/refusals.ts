@@ -13,7 +13,7 @@ const lineEveryMs = 10_000
 /** The maximum number of distinct reasons, because each becomes a costly metrics label. Further reasons are counted as `Other`. */
 const reasonsMax = 200
 
-interface Entry {
+interface Entry extends Refusal {
   count: number
   lineAtMs: number
   countAtLine: number
@@ -32,7 +32,7 @@ export interface RefusalsInit {
 export class Refusals {
   readonly #init: RefusalsInit
   readonly #now: () => number
-  readonly #entries = new Map<string, Entry & Pick<Refusal, 'kind' | 'reason'>>()
+  readonly #entries = new Map<string, Entry>()
 
   constructor(init: RefusalsInit) {
     this.#init = init
@@ -56,7 +56,7 @@ export class Refusals {
     return [...this.#entries.values()].map(({ kind, reason, count }) => ({ kind, reason, count }))
   }
 
-  #entryOf(kind: RefusalKind, reason: string): Entry & Pick<Refusal, 'reason' | 'kind'> {
+  #entryOf(kind: RefusalKind, reason: string): Entry {
     const key = `${kind} ${reason}`
     const known = this.#entries.get(key)
     if (known !== undefined) return known

@@ -1,8 +1,8 @@
-import { InstarError, sha256Hex, defined } from '@instar/core'
+import { sha256Hex, defined } from '@instar/core'
 import { onDisk } from '@instar/disk'
 import { type Change, ReopeningDatabase } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
-import { damaged, decodeRecord, encodeRecord } from './stored-record.js'
+import { damaged, decodeRecord, encodeRecord, damagedFile } from './stored-record.js'
 
 /** One trusted document: TUF metadata or a descriptor. */
 interface StoredDocument {
@@ -50,14 +50,6 @@ type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonl
 const trustedSetKey = 'set'
 const knownPeersKey = 'all'
 const auditHeadKey = 'audit-head'
-
-function damagedFile(path: string, what: string): InstarError {
-  return new InstarError(
-    'DataDirectoryDamaged',
-    `${path} is damaged (${what}): restore the data directory from a backup, or start a new peer with an empty one.`,
-    { detail: { path } }
-  )
-}
 
 type Table = 'trust' | 'announcements' | 'values' | 'peers'
 

@@ -1,4 +1,4 @@
-import { crc32c, InstarError, maybeParseJson, toCanonicalJson, type Json } from '@instar/core'
+import { crc32c, InstarError, maybeParseJson, toCanonicalJson, type Json, type ErrorDetail } from '@instar/core'
 
 /** The format number of stored records (§16). */
 const recordFormat = 1
@@ -48,9 +48,10 @@ function checksum(key: string, record: Buffer): number {
 }
 
 export function damaged(path: string, record: string, flaw: string): InstarError {
-  return new InstarError(
-    'DataDirectoryDamaged',
-    `The record ${record} in ${path} is damaged (${flaw}): restore the data directory from a backup, or start a new peer with an empty one.`,
-    { detail: { path, record } }
-  )
+  return damagedFile(`The record ${record} in ${path}`, flaw, { path, record })
+}
+
+export function damagedFile(name: string, flaw: string, detail: ErrorDetail = { path: name }): InstarError {
+  const message = `${name} is damaged (${flaw}): restore the data directory from a backup, or start a new peer with an empty one.`
+  return new InstarError('DataDirectoryDamaged', message, { detail })
 }

@@ -127,13 +127,9 @@ export class Renewal {
 
   async #check(): Promise<void> {
     this.#watchClock()
-    if (this.#init.isClockWrong?.() === true) {
-      // Show no problem here, because the status already reports the difference between the clocks.
-      this.#show(undefined, undefined)
-      this.#checkIn(this.#checkEveryMs)
-      return
-    }
-    const due = renewalDue(this.#init.trust.state(), this.#init.wallMs())
+    // Show no problem for a wrong clock, because the status already reports the difference between the clocks.
+    const isClockWrong = this.#init.isClockWrong?.() === true
+    const due = isClockWrong ? undefined : renewalDue(this.#init.trust.state(), this.#init.wallMs())
     const atMs = due === undefined ? undefined : this.#dueMs(due)
     this.#show(atMs, due === undefined ? undefined : this.#problem)
     if (due === undefined || atMs === undefined) {

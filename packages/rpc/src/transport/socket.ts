@@ -50,11 +50,8 @@ export class SocketTransport implements FrameTransport {
   }
 
   close(): Promise<void> {
+    if (this.#socket.destroyed) return Promise.resolve()
     return new Promise(resolve => {
-      if (this.#socket.destroyed) {
-        resolve()
-        return
-      }
       this.#socket.once('close', () => resolve())
       this.#socket.end(() => {
         // Close both directions, because a channel cannot use a half-open socket.

@@ -1,9 +1,6 @@
 import { defined, InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
 import type { Database } from '@instar/disk/level'
-import type { LoadedCode } from '../code/load-code.js'
-import type { HostRuntimeInit } from '../host-types.js'
-import { applyPlanToState } from '../open/apply-plan.js'
-import type { Place } from '../state/database.js'
+import { applyPlanToState, type ApplyPlanInit } from '../open/apply-plan.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
 import { prefixOf, withinSpace } from '../state/spaces.js'
 import { prefixRange } from '../state/view.js'
@@ -20,12 +17,9 @@ export interface BackRun {
   readonly differs: number
 }
 
-interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random'> {
-  readonly signal: AbortSignal
+interface RunBackInit extends Omit<ApplyPlanInit, 'nowMs' | 'onProgress'> {
   /** The host plan for the rollback. */
   readonly plan: HostPlan
-  readonly code: LoadedCode
-  readonly place: Place
   readonly before: StateMeta
 }
 
@@ -35,16 +29,16 @@ interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random'> {
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
  */
 export async function runBack(init: RunBackInit): Promise<BackRun> {
-  const { place, plan, code, before, signal } = init
+  const { db, plan, code, before, signal } = init
   const begun = performance.now()
   try {
-    const meta = await applyPlanToState({ ...init, ...place, nowMs: 0, onProgress: () => undefined })
+    const meta = await applyPlanToState({ ...init, nowMs: 0, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
-    const { entries } = await examineSpace(place, meta.spaces.object, code.object, signal, 'The rollback')
+    const { entries } = await examineSpace(init, meta.spaces.object, code.object, signal, 'The rollback')
     return {
       pauseMs,
       entries,
-      differs: await countDifferences(place.db, before.spaces.object, meta.spaces.object, signal)
+      differs: await countDifferences(db, before.spaces.object, meta.spaces.object, signal)
     }
   } catch (error) {
     signal.throwIfAborted()

@@ -104,13 +104,7 @@ export class TransformRehearsal {
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
   async #rollBack(place: Place, before: StateMeta): Promise<BackRun | undefined> {
     if (this.#init.back === undefined || this.#backCode === undefined) return undefined
-    return runBack({
-      ...this.#init,
-      plan: this.#init.back,
-      code: this.#backCode,
-      place,
-      before
-    })
+    return runBack({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
   }
 
   /** Checks the states of all versions that the peer will serve. */

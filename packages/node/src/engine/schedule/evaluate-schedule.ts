@@ -6,17 +6,14 @@ import {
   type ScheduleInputs,
   type Strategy,
   toReason,
-  type Reason
+  type Outcome
 } from '@instar/core'
 import { evaluate, wait } from '@instar/scheduler'
 
 export { ScheduleSandbox } from './sandbox.js'
 
 /** The decision of a schedule, or why it has none. */
-export type Evaluated = { readonly of: 'evaluateSchedule' } & (
-  | { readonly ok: true; readonly decision: ScheduleDecision }
-  | { readonly ok: false; readonly cause: Reason }
-)
+export type Evaluated = Extract<Outcome, { of: 'evaluateSchedule' }>
 
 const unanswered = wait('the scheduling function has not answered')
 
