@@ -7,8 +7,7 @@ import {
   type StateRehearsalResult,
   type Visited
 } from '@instar/driver'
-import { rehearse, type RehearsalInit } from './rehearsal/rehearsal.js'
-import { rehearseState } from './rehearsal/rehearse-state.js'
+import { rehearse, type RehearsalInit, rehearseState } from './rehearsal/rehearsal.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
 

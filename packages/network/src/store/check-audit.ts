@@ -1,8 +1,8 @@
+import { basename } from 'node:path'
 import { closing, InstarError } from '@instar/core'
 import { dataPaths, isLocked, onDisk, toDiskError, isThere } from '@instar/disk'
 import { auditFiles, readAuditFile } from './audit-files.js'
-import type { AuditHead } from './audit-line.js'
-import { verifyAudit, type AuditCheck } from './verify-audit.js'
+import type { AuditHead, AuditLine } from './audit-line.js'
 
 /**
  * Checks the audit log of a data directory. The peer can be running or stopped.
@@ -43,4 +43,71 @@ async function storedHead(path: string): Promise<AuditHead | undefined> {
     throw new InstarError('DataDirectoryInUse', message, { detail: { path }, cause: thrown })
   })
   return closing(store, () => store.readAuditHead())
+}
+
+/** The result of checking a log. */
+interface AuditCheck {
+  readonly files: number
+  readonly lines: number
+  /** The number of the first line that was found. It is above 1 if older files were moved elsewhere. */
+  readonly first: number | undefined
+  readonly head: AuditHead | undefined
+  /** The length of an incomplete last line. Such a line is not damage: its write was interrupted by a crash or is still in progress. */
+  readonly tornBytes: number
+  /** The first damage that was found. Line 0 means the whole file. */
+  readonly flaw: { readonly file: string; readonly line: number; readonly text: string } | undefined
+}
+
+/**
+ * Checks all files of a log, and verifies that each line follows the previous one.
+ *
+ * @param known - the newest line according to the store or the running peer. Without it, the check cannot notice that lines were removed
+ *   from the end.
+ */
+export async function verifyAudit(directory: string, known: AuditHead | undefined): Promise<AuditCheck> {
+  const files = await auditFiles(directory)
+  let before: AuditLine | undefined
+  let lines = 0
+  let tornBytes = 0
+  let isKnownFound = false
+  const result = (flaw?: AuditCheck['flaw']): AuditCheck => ({
+    files: files.length,
+    lines,
+    first: files[0]?.firstSeq,
+    head: before === undefined ? undefined : { seq: before.seq, hash: before.hash },
+    tornBytes,
+    flaw
+  })
+  for (const [i, file] of files.entries()) {
+    const name = basename(file.path)
+    const contents = await readAuditFile(file, before)
+    lines += contents.lines.length
+    before = contents.last ?? before
+    if (contents.flaw !== undefined) return result({ file: name, ...contents.flaw })
+    if (contents.last === undefined) return result({ file: name, line: 0, text: 'it has no complete line' })
+    for (const [at, { seq, hash, entry }] of contents.lines.entries()) {
+      const flaw = (text: string) => result({ file: name, line: at + 1, text })
+      if (entry.event === 'damaged')
+        return flaw(`the peer found its log damaged before this line: ${JSON.stringify(entry['flaw'])}`)
+      if (seq !== known?.seq) continue
+      if (hash !== known.hash) return flaw('the store of the peer has another hash for this line')
+      isKnownFound = true
+    }
+    tornBytes = contents.tornBytes
+    if (tornBytes > 0 && i < files.length - 1)
+      return result({
+        file: name,
+        line: contents.lines.length + 1,
+        text: 'this line is incomplete, although another file follows'
+      })
+  }
+  if (known !== undefined && !isKnownFound) {
+    const name = basename(files.at(-1)?.path ?? directory)
+    const text =
+      before === undefined || before.seq < known.seq
+        ? `the log ends with line ${before?.seq ?? 0}, but the peer has written line ${known.seq}`
+        : `line ${known.seq}, which the peer has written, is missing`
+    return result({ file: name, line: 0, text })
+  }
+  return result()
 }

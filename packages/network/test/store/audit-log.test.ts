@@ -5,8 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { AuditLog } from '../../src/store/audit-log.js'
 import { auditEvents, type AuditEntry, type AuditHead } from '../../src/store/audit-line.js'
 import { openDataDirectory } from '../../src/store/data-directory.js'
-import { checkAudit } from '../../src/store/check-audit.js'
-import { verifyAudit } from '../../src/store/verify-audit.js'
+import { checkAudit, verifyAudit } from '../../src/store/check-audit.js'
 
 let directory: string
 let known: AuditHead | undefined

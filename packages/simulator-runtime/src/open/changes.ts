@@ -2,16 +2,27 @@
 // builds each new state beside the old one, and then records the change in one synced batch. After a kill before that batch, the next start
 // repeats the change. After it, the next start continues with the following one (R13).
 
-import { defined, InstarError, type HostPlan, type ReverseStep, type StateMeta, type UpgradeStep } from '@instar/core'
+import {
+  defined,
+  InstarError,
+  type HostPlan,
+  type ReverseStep,
+  type StateMeta,
+  type UpgradeStep,
+  type StateSpaces
+} from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import { undoneAnswers } from '../sessions/session-records.js'
 import type { StoredMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
-import { listSpaces, spaceNamer } from '../state/spaces.js'
-import { copyStatesForRollback } from './copy-for-rollback.js'
+import { listSpaces, spaceNamer, prefixOf, undoSpaceOf } from '../state/spaces.js'
 import { keepObject, ownFieldsOf, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
 import { writeRecord, type RecordInit } from './record.js'
 import { rolledBack, upgraded } from './take-over.js'
-import { undoneWork } from './undone-work.js'
+import { Layer } from '../state/layer.js'
+import { partsOf, storedEntries } from '../state/merged-entries.js'
+import { prefixRange } from '../state/view.js'
+import { BuildAccess } from '../build/build-access.js'
 
 /** The spaces that an upgrade builds: for the object, and for the simulation object of the old version. */
 export interface Made {
@@ -162,4 +173,52 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
     `The state here has version ${current}, and the plan has no upgrade from it to version ${object.version}.`,
     { detail: { current, wanted: object.version } }
   )
+}
+
+/**
+ * Returns the writes that make an object's pending work match a restored copy of its state. They put its timers, and the calls that it has
+ * queued for itself, back as they were before the upgrade.
+ */
+async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
+  const prefix = prefixOf(undoSpaceOf(meta))
+  const layer = new Layer()
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
+    for (const [key, value] of part) layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
+  return layer
+}
+
+/**
+ * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). These include the
+ * states of simulation objects, and states that the upgrade does not convert.
+ */
+async function copyStatesForRollback(init: RecordInit, meta: StateMeta, before: StateSpaces): Promise<StateMeta> {
+  const kept = new Set(listSpaces(before))
+  const name = spaceNamer(meta.generation, init.random)
+  let marked = meta
+  const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {
+    if (!kept.has(space)) return space
+    const copy = name(role, revision)
+    await copySpace(init, space, copy)
+    const writer = meta.unique?.[space]
+    if (writer !== undefined) marked = markUnique(unmarkUnique(marked, space), [copy], writer)
+    return copy
+  }
+  const side = async (role: 'past' | 'future'): Promise<Record<string, string>> => {
+    const spaces: Record<string, string> = {}
+    for (const [revision, space] of Object.entries(meta.spaces[role]))
+      spaces[revision] = await copied(space, role, Number(revision))
+    return spaces
+  }
+  const object = await copied(meta.spaces.object, 'object', meta.revision)
+  const spaces = { object, past: await side('past'), future: await side('future') }
+  return { ...marked, spaces }
+}
+
+async function copySpace({ db, signal }: RecordInit, from: string, to: string): Promise<void> {
+  const prefix = prefixOf(from)
+  const built = new BuildAccess(db, () => signal.throwIfAborted())
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
+    for (const [key, value] of part) await built.write(prefixOf(to) + key.slice(prefix.length), value)
+
+  await built.flush()
 }
