@@ -29,7 +29,7 @@ export {
 } from './hello/hello.js'
 export { ChannelPool } from './caller/channel-pool.js'
 export type { RequestId } from './caller/session.js'
-export { waitAtMost, withTimeout } from './caller/with-timeout.js'
+export { waitAtMost, withTimeout } from './channel/with-timeout.js'
 export { enableBufferCollection, maybeCollectBuffers } from './transport/buffer-garbage.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'
 export { createTransportPair } from './transport/in-memory.js'

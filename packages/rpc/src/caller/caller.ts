@@ -1,4 +1,4 @@
-import { withTimeout } from './with-timeout.js'
+import { withTimeout } from '../channel/with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
 import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'

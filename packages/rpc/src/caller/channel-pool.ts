@@ -1,5 +1,5 @@
 import { CallError, messageOf, shortPeer, unlessAborted } from '@instar/core'
-import { withTimeout } from './with-timeout.js'
+import { withTimeout } from '../channel/with-timeout.js'
 import type { Greeted } from '../hello/hello.js'
 
 export interface ChannelPoolInit {

@@ -6,7 +6,7 @@ import { type CallHandler, type Cancellation, IncomingCalls, OutgoingCalls } fro
 import type { CallerQuotas, CallerShare } from './caller-quotas.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
 import { SendQueue } from './send-queue.js'
-import { waitAtMost } from '../caller/with-timeout.js'
+import { waitAtMost } from './with-timeout.js'
 
 export interface ChannelInit {
   readonly transport: FrameTransport

@@ -28,7 +28,7 @@ export function stubOfPeer(
   contract: Contract,
   kinds: readonly MethodKind[],
   run: (name: string, method: Method, args: readonly unknown[]) => unknown
-): Record<string, unknown> {
+): object {
   const stub: Record<string, (...args: unknown[]) => unknown> = {}
   for (const [name, method] of Object.entries(contract.methods)) {
     if (kinds.includes(method.kind)) stub[name] = (...args) => run(name, method, args)

@@ -9,7 +9,6 @@ import { stagePrefixOf } from '../outbox/send.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
 import { anyRevision, membersTimerName, type Timer } from './timer.js'
-import { stubOfPeer } from '../call/peer-calls.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096
@@ -58,10 +57,14 @@ export class StagedTimers {
       isDate: atMs !== undefined,
       writtenMs: this.#nowMs
     }
-    const stub = stubOfPeer(contract, ['command', 'flow'], (method, { input }, args) => {
-      const call = { revision, method, args: encodeArguments(facade, method, input, args) }
-      this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
-    })
+    const stub: Record<string, (...args: unknown[]) => void> = {}
+    for (const [method, { kind, input }] of Object.entries(contract.methods)) {
+      if (kind === 'query') continue
+      stub[method] = (...args) => {
+        const call = { revision, method, args: encodeArguments(facade, method, input, args) }
+        this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
+      }
+    }
     this.#unusedStubs.set(stub, facade)
     // Mark the stub as used as soon as a method is accessed. If evaluating the arguments throws, the method is never called, and that must
     // not be reported as a forgotten call.
