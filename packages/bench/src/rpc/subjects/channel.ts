@@ -9,14 +9,14 @@ const protocol = '/bench/channel/1'
 const header = { version: 1, className: 'Bench', method: 'echo', seq: 0, doneBelow: 0, remainingMs: 10_000 }
 
 export async function serveChannel(): Promise<Target> {
-  const address = await listenFor('instar', protocol, stream => {
+  const address = await listenFor(protocol, stream => {
     new Channel({ transport: new Libp2pTransport(stream), onCall: (_header, body) => Promise.resolve(body) })
   })
   return { kind: 'channel', address }
 }
 
 export async function connectChannel(address: string): Promise<Echo> {
-  const stream = await openStream('instar', address, protocol)
+  const stream = await openStream(address, protocol)
   const channel = new Channel({ transport: new Libp2pTransport(stream) })
   return bytes => channel.request(header, bytes)
 }
