@@ -5,8 +5,6 @@ import { toJsonLine } from './output/json-lines.js'
 import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
-import { catchUpSuite } from './catch-up/suite.js'
-import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
 import { httpSuite } from './http/suite.js'
 import { idleSuite } from './idle/suite.js'
@@ -25,9 +23,7 @@ const suites: readonly Suite[] = [
   fleetSuite,
   idleSuite,
   switchSuite,
-  catchUpSuite,
-  rosterSuite,
-  devSuite
+  rosterSuite
 ]
 
 process.exitCode = await main(process.argv.slice(2))
