@@ -1,5 +1,5 @@
-import { defined, InstarError, messageOf, type ErrorCode, type RehearsedPlans, type RehearsedState } from '@instar/core'
-import { FreeSpaceWatch, spareBytes, type FreeSpace, type ScratchFolder } from '@instar/disk'
+import { InstarError, messageOf, type ErrorCode, type RehearsedPlans, type RehearsedState } from '@instar/core'
+import { FreeSpaceWatch, spareBytes, type ScratchFolder } from '@instar/disk'
 import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
@@ -7,9 +7,6 @@ import { toDriverError } from './switch.js'
 export interface StateRehearsal extends Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip' | 'replays'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
-  /** The rehearsal leaves this many bytes of disk space free for the running service and other programs. */
-  readonly leaveFreeBytes?: number
-  readonly freeSpace?: FreeSpace
 }
 
 /** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
@@ -58,8 +55,7 @@ export async function rehearseOnCopy(
     folder = await scratch.make('copy-')
     space = new FreeSpaceWatch({
       folder,
-      leaveFreeBytes: rehearsal.leaveFreeBytes ?? (await spareBytes(folder)),
-      ...defined({ freeSpace: rehearsal.freeSpace }),
+      leaveFreeBytes: await spareBytes(folder),
       onShort: error => isShort.abort(error)
     })
     await space.assertRoomFor(await measure(), 'a rehearsal on a copy of the state')

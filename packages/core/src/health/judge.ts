@@ -89,11 +89,11 @@ interface Outage {
   nextMonoMs: number
 }
 
-export function createHealthSignals(crashesBefore = 0): HealthSignals {
+export function createHealthSignals(): HealthSignals {
   return {
     crashes: 0,
     lastCrash: undefined,
-    crashesBefore,
+    crashesBefore: 0,
     probes: { missed: 0, answered: 0, cause: undefined },
     missedBefore: false,
     ...noCallSignals,
