@@ -12,5 +12,5 @@ export {
   ownCertificatesKey
 } from './store/data-directory.js'
 export { readOrMakeIdentity } from './store/identity.js'
-export { Store, type StoredAnnouncement } from './store/store.js'
+export { Store } from './store/store.js'
 export { assertKnownFormat, markRelease, toStartError } from './store/release-mark.js'

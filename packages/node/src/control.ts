@@ -20,7 +20,6 @@ export type {
   GarbageReport,
   HoldTarget,
   NeighbourHeads,
-  PeerQuery,
   Submission,
   TrustDocuments
 } from './operator/schema/control-types.js'
@@ -50,21 +49,17 @@ export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
 export { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'
 export type {
-  CallCounts,
   CertificateStatus,
-  HostStatus,
   NeededVersion,
   NeighbourStatus,
   PeerCounts,
   PeerPage,
-  PeerStatus,
-  TrustStatus,
-  VersionStatus
+  PeerStatus
 } from './operator/schema/status.js'
-export type { FaultReason, GateReason, VersionReason, Why } from './operator/schema/why.js'
-export { auditTail, checkAudit, type AuditHead } from '@instar/network/store'
+export type { FaultReason, GateReason, Why } from './operator/schema/why.js'
+export { auditTail, checkAudit } from '@instar/network/store'
 export { createFirstIdentity } from './storage/first-peer.js'
-export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } from './storage/genesis-seed.js'
+export { readGenesisSeed, writeGenesisSeed } from './storage/genesis-seed.js'
 export { storeProgramFiles } from './storage/store-program-files.js'
 export {
   assertNotRootIn,

@@ -21,7 +21,7 @@ export interface GenesisSeed {
   readonly certificates: ReadonlyMap<string, Uint8Array>
 }
 
-export interface SeedBundle {
+interface SeedBundle {
   readonly id: string
   readonly manifest: Uint8Array
   readonly files: ReadonlyMap<string, Uint8Array>

@@ -483,7 +483,6 @@ export type NeighbourStatus = z.infer<typeof neighbourStatusSchema>
 export type PeerPage = z.infer<typeof peerPageSchema>
 export type AdmissionStatus = z.infer<typeof admissionStatusSchema>
 export type CertificateStatus = z.infer<typeof certificateStatusSchema>
-export type CallCounts = z.infer<typeof callCountsSchema>
 export type PeerStatus = z.infer<typeof peerStatusSchema>
 
 /** The text to show for each known peer, by its id. */
