@@ -21,7 +21,6 @@ export {
 } from './admission/issue.js'
 export { invitationLifeMaxMs } from './admission/terms.js'
 export { describeProposal } from './authoring/describe.js'
-export { strategyWords } from './authoring/descriptions/strategy.js'
 export { finishProposals, type FinishedProposals } from './authoring/finish.js'
 export { nextGroup, type AdmissionChange } from './authoring/kinds/admission.js'
 export { orderFor, type HaltInit } from './authoring/kinds/halt.js'
@@ -35,6 +34,7 @@ export type { DiscardedProposal, Proposal, ProposalKind, ProposalOf } from './au
 export { numberOf, propose, rebaseProposal, type ProposeInit } from './authoring/propose.js'
 export { signProposal } from './authoring/sign.js'
 export { isComplete, quorumsOf, signersOf } from './authoring/signatures.js'
+export { strategyWords } from './authoring/strategy-words.js'
 export type { KeyProtection } from './keys/key-file.js'
 export {
   addKeys,

@@ -1,10 +1,11 @@
 import type { JsonObject } from '../metadata/canonical.js'
 import type { Signature } from '../metadata/document.js'
-import type { AdmissionChange } from './kinds/admission.js'
-import type { HaltChange } from './kinds/halt.js'
-import type { RootChange } from './kinds/root.js'
-import type { TargetsChange } from './kinds/targets.js'
-import type { UpgradeChange } from './kinds/upgrade.js'
+import { admissionKind, type AdmissionChange } from './kinds/admission.js'
+import { haltKind, type HaltChange } from './kinds/halt.js'
+import { rootKind, type RootChange } from './kinds/root.js'
+import { targetsKind, type TargetsChange } from './kinds/targets.js'
+import { upgradeKind, type UpgradeChange } from './kinds/upgrade.js'
+import type { BodyRules } from './register.js'
 
 /** The change that each kind of proposal contains. */
 export interface ProposalChanges {
@@ -48,3 +49,12 @@ export interface DiscardedProposal {
 
 /** A proposal of any kind. It passes from signer to signer until enough of them have signed it (§5). */
 export type Proposal = { readonly [Kind in ProposalKind]: ProposalOf<Kind> }[ProposalKind]
+
+/** For each kind of proposal: the functions that parse it, build its document, and describe it. */
+export const kinds: { readonly [Kind in ProposalKind]: BodyRules<ProposalChanges[Kind]> } = {
+  upgrade: upgradeKind,
+  targets: targetsKind,
+  root: rootKind,
+  halt: haltKind,
+  admission: admissionKind
+}

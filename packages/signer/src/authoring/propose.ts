@@ -6,8 +6,7 @@ import { firstNumber, numberLimit } from '../metadata/numbers.js'
 import { delegatorOf } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
 import { toExpires } from './bodies.js'
-import { kinds } from './kind-table.js'
-import type { Proposal, ProposalChanges, ProposalKind, ProposalOf } from './proposal.js'
+import { kinds, type Proposal, type ProposalChanges, type ProposalKind, type ProposalOf } from './proposal.js'
 import { baseOf, lastNumberOf, registerOf, type ProposedRole } from './register.js'
 
 /** The trusted documents, the time and the expiry for a new proposal. */

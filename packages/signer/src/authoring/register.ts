@@ -42,7 +42,7 @@ export function lastNumberOf(trusted: TrustState, role: DelegatedRole): number {
   return Math.max(baseOf(trusted, role)?.version ?? 0, possible)
 }
 
-/** The rules for one kind of change: how to parse it, and how to build the next document from it. */
+/** The rules for one kind of change: how to parse and describe it, and how to build the next document from it. */
 export interface BodyRules<Change> {
   readonly role: ProposedRole
   /**
@@ -51,6 +51,7 @@ export interface BodyRules<Change> {
    * @throws InstarError if the change does not fit the trusted documents
    */
   readonly next: (trusted: TrustState, change: Change, frame: Frame) => JsonObject
+  readonly describe: (trusted: TrustState, change: Change, body: JsonObject) => readonly string[]
   /** Parses a change from an untrusted file. @throws Error if the change is malformed */
   readonly parse: (value: unknown) => Change
   /** Adapts a change to a newer trusted document. If absent, the change is used as it is. */
@@ -66,4 +67,15 @@ export function baseMissing(role: ProposedRole): InstarError {
 
 export function cannotPropose(flaw: string): InstarError {
   return new InstarError('BadInput', `This cannot be proposed: ${flaw}.`)
+}
+
+/**
+ * Warns that a proposal may omit existing content, because this peer never received the role's latest document. That happens if the peer
+ * joined after the role's keys were replaced.
+ */
+export function missingBaseWarning(trusted: TrustState, role: DelegatedRole, content: string): readonly string[] {
+  if (baseOf(trusted, role) !== undefined) return []
+  return [
+    `WARNING: this peer never saw the last ${role} document, so ${content} may be missing here. Sign at a peer that was in the network before the rotation`
+  ]
 }

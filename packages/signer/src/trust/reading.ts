@@ -1,3 +1,4 @@
+import { parseDescriptorOrOutline } from '@instar/core'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { privateRoot } from '../metadata/root.js'
 import { matchesSnapshot } from './online-registers.js'
@@ -78,4 +79,11 @@ export function freshUntilMs(state: TrustState): number {
   if (!matchesSnapshot(snapshot, state)) return 0
   const all = [root, targets, snapshot, timestamp, halt, admission]
   return Math.min(...all.map(each => each?.expiresMs ?? Infinity))
+}
+
+export function titleOf({ descriptors }: TrustState, hash: string | undefined): string {
+  const held = hash === undefined ? undefined : descriptors.get(hash)
+  if (held === undefined) return ', which is not here'
+  const parsed = parseDescriptorOrOutline(held.bytes)
+  return parsed.verdict === 'accept' ? ` "${parsed.value.title}"` : ''
 }

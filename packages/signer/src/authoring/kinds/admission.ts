@@ -1,20 +1,32 @@
-import { groupsPerPeerMax, InstarError, defined, peerIdText, tokenSchema, type Token } from '@instar/core'
+import { isDeepStrictEqual } from 'node:util'
+import {
+  defined,
+  groupsPerPeerMax,
+  InstarError,
+  peerIdText,
+  plural,
+  scopeWords,
+  tokenSchema,
+  type Token
+} from '@instar/core'
 import * as z from 'zod'
 import {
   excludedPath,
   exclusionSchema,
   groupConfigurationSchema,
   groupPath,
+  readAdmission,
   revokedPath,
   tokensPath,
   type Exclusion,
   type GroupConfiguration
 } from '../../metadata/admission.js'
 import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
+import { listOf } from '../../text.js'
 import { admissionOf, latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
 import { delegatedBody, withSupport } from '../bodies.js'
-import { cannotPropose, type BodyRules, type Frame } from '../register.js'
+import { cannotPropose, missingBaseWarning, type BodyRules, type Frame } from '../register.js'
 
 /**
  * A change to the admission document, which defines which peers are admitted. Omitted fields keep their values, so an empty change only
@@ -48,6 +60,7 @@ const changeSchema = z.strictObject({
 export const admissionKind: BodyRules<AdmissionChange> = {
   role: 'admission',
   next: nextAdmission,
+  describe: describeAdmission,
   parse: value => changeSchema.parse(value),
   rebase: (change, trusted) =>
     change.groups === undefined ? change : { ...change, groups: change.groups.map(each => nextGroup(trusted, each)) }
@@ -135,4 +148,71 @@ function assertFewGroups(groups: readonly GroupConfiguration[]): void {
         'BadInput',
         `${peer} would be in more than ${groupsPerPeerMax} groups: remove it from another group first.`
       )
+}
+
+/**
+ * Describes the changes in a proposed admission document. If the admission keys have been replaced, describes the whole document, because
+ * the new key holders have not approved the existing content.
+ */
+function describeAdmission(trusted: TrustState, _change: AdmissionChange, body: JsonObject): readonly string[] {
+  const [before, after] = [latestAdmission(trusted), readAdmission(body)]
+  const isLapsed = trusted.admission === undefined
+  const revoked = [...after.revoked].filter(each => !before.revoked.has(each))
+  const forgotten = [...before.revoked].filter(each => !after.revoked.has(each))
+  const lines = [
+    ...revoked.map(each => `revokes: certificate ${each}`),
+    ...forgotten.map(each => `forgets: revoked certificate ${each}; if it has not expired, it is valid again`),
+    ...(isLapsed || revoked.length + forgotten.length > 0
+      ? [`${plural(after.revoked.size, 'certificate')} will be revoked in total`]
+      : []),
+    ...[...after.excluded.values()].flatMap(each =>
+      !isLapsed && isDeepStrictEqual(each, before.excluded.get(each.peer)) ? [] : [describeExclusion(each)]
+    ),
+    ...[...before.excluded.keys()].filter(each => !after.excluded.has(each)).map(peer => `no longer excludes: ${peer}`),
+    ...[...after.tokens.values()].flatMap(each => describeToken(before.tokens.get(each.name), each, isLapsed)),
+    ...[...before.tokens.keys()].filter(name => !after.tokens.has(name)).map(name => `revokes: token ${name}`),
+    ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed)),
+    ...[...after.support]
+      .filter(peer => isLapsed || !before.support.has(peer))
+      .map(
+        peer => `adds the support member: ${peer}; it may read the names of members, and the output that they share`
+      ),
+    ...[...before.support].filter(peer => !after.support.has(peer)).map(peer => `removes the support member: ${peer}`)
+  ]
+  return [
+    ...missingBaseWarning(trusted, 'admission', 'revocations and groups'),
+    ...(lines.length === 0 ? ['renews the admission document: its content stays the same'] : lines)
+  ]
+}
+
+function describeExclusion({ peer, upToEpoch }: Exclusion): string {
+  return upToEpoch === undefined
+    ? `revokes: ${peer}; all peers ignore its announcements`
+    : `gone: ${peer}; other peers do not wait for it until it restarts (after start ${upToEpoch})`
+}
+
+function describeToken(before: Token | undefined, token: Token, isLapsed: boolean): readonly string[] {
+  if (!isLapsed && isDeepStrictEqual(before, token)) return []
+  const secret = before === undefined ? 'new' : before.key === token.key ? 'same secret' : 'ANOTHER secret'
+  return [
+    `token ${token.name} (${secret}, key ${token.key.slice(0, 16)}): may call ${scopeWords(token)} until ${token.expires}`
+  ]
+}
+
+function describeGroup(
+  before: GroupConfiguration | undefined,
+  group: GroupConfiguration,
+  isLapsed: boolean
+): readonly string[] {
+  const size = `${plural(group.members.length, 'member')}, at most ${group.limit} down at once`
+  if (before?.configuration === group.configuration) {
+    return isLapsed ? [`group ${group.group}: configuration ${group.configuration}, as before: ${size}`] : []
+  }
+  const added = group.members.filter(each => before?.members.includes(each) !== true)
+  const removed = (before?.members ?? []).filter(each => !group.members.includes(each))
+  return [
+    `group ${group.group}: configuration ${before?.configuration ?? 'none'} → ${group.configuration}, ${size}${before === undefined || before.limit === group.limit ? '' : listOf([`before ${before.limit}`])}`,
+    ...removed.map(each => `  removes: ${each}`),
+    ...added.map(each => `  adds: ${each}`)
+  ]
 }

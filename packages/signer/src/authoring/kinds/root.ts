@@ -1,16 +1,29 @@
 import * as z from 'zod'
+import { plural } from '@instar/core'
 import { field, isArray, isObject, type JsonObject } from '../../metadata/canonical.js'
 import { digest } from '../../metadata/delegated-targets.js'
 import { topLevelRoles, type TopLevelRole } from '../../metadata/document.js'
+import { readRootKeys } from '../../metadata/root.js'
+import { verifyThreshold } from '../../metadata/threshold.js'
+import { titleOf } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
 import { baseMissing, cannotPropose, type BodyRules, type Frame } from '../register.js'
-import { changeRole, keysInUse, rawRole, roleChangesSchema, type RawKeys, type RoleChange } from './role-change.js'
+import {
+  changeRole,
+  describeRoleChange,
+  keysInUse,
+  rawRole,
+  roleChangesSchema,
+  sameHolders,
+  type RawKeys,
+  type RoleChange
+} from './role-change.js'
 
 /**
  * Resolves a fork, which is a version with two signed descriptors (§6). `keep` is the sha-256 of the winning descriptor. If `keep` is
  * `none`, both descriptors are invalid, and the network's history ends at the previous version.
  */
-export type Decision = Readonly<z.infer<typeof decisionSchema>>
+type Decision = Readonly<z.infer<typeof decisionSchema>>
 
 /** A change of the root document: its keys, its thresholds, and its decisions on forks. An empty change only renews the document. */
 export interface RootChange {
@@ -32,6 +45,7 @@ const changeSchema = z.strictObject({
 export const rootKind: BodyRules<RootChange> = {
   role: 'root',
   next: nextRoot,
+  describe: describeRoot,
   parse: value => changeSchema.parse(value)
 }
 
@@ -54,7 +68,7 @@ function changed(signed: JsonObject, role: TopLevelRole, change: RoleChange | un
   return change === undefined ? before : changeRole(role, before, change)
 }
 
-export function rootRoleOf(signed: JsonObject, role: TopLevelRole): RawKeys {
+function rootRoleOf(signed: JsonObject, role: TopLevelRole): RawKeys {
   const roles = field(signed, 'roles')
   return rawRole(field(signed, 'keys'), field(roles, role))
 }
@@ -74,4 +88,45 @@ function withDecisions(signed: JsonObject, added: readonly Decision[]): JsonObje
       decisions: decisions.map(({ version, keep }) => ({ version, keep }))
     }
   }
+}
+
+/** Describes the changes in a proposed root document, and which other documents it would invalidate. */
+function describeRoot(trusted: TrustState, change: RootChange, body: JsonObject): readonly string[] {
+  const before = trusted.roots.at(-1)?.signed ?? {}
+  const lines = [
+    ...topLevelRoles.flatMap(role => {
+      const [held, next] = [rootRoleOf(before, role), rootRoleOf(body, role)]
+      return sameHolders(held, next) ? [] : describeRoleChange(role, held, next)
+    }),
+    ...change.decisions.flatMap(each => describeDecision(trusted, each))
+  ]
+  return [
+    ...(lines.length === 0 ? ['renews the root: keys and thresholds stay'] : lines),
+    ...(['targets', 'snapshot', 'timestamp'] as const).flatMap(role => describeLapse(trusted, role, body))
+  ]
+}
+
+function describeDecision(trusted: TrustState, { version, keep }: Decision): readonly string[] {
+  const fork = trusted.named.forks.find(each => each.version === version)
+  const rejected = (fork?.hashes ?? []).filter(each => each !== keep)
+  const head =
+    keep === 'none'
+      ? `decides: version ${version} has no valid descriptor; the network ends at version ${version - 1} until a later root decides otherwise`
+      : `decides: version ${version} is descriptor ${keep}${titleOf(trusted, keep)}`
+  return [head, ...rejected.map(each => `  rejects: descriptor ${each}${titleOf(trusted, each)}`)]
+}
+
+/** Warns if the new root would invalidate a trusted document by removing keys that signed the document (§5). */
+function describeLapse(
+  trusted: TrustState,
+  role: 'targets' | 'snapshot' | 'timestamp',
+  body: JsonObject
+): readonly string[] {
+  const held = trusted[role]
+  if (held === undefined || verifyThreshold(held, role, readRootKeys(body)).verdict === 'accept') return []
+  const next =
+    role === 'targets'
+      ? `Until the new keys sign the next ones (instar network renew --role targets), no valid document lists the ${plural(trusted.named.run.length, 'version')} of the network, and no upgrade starts`
+      : 'A holder of the online keys must sign the next one'
+  return [`invalidates: ${role} ${held.version}. ${next}`]
 }

@@ -2,13 +2,24 @@ import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { field, isArray, isObject, type JsonObject } from '../../metadata/canonical.js'
 import { delegatedRoles, type DelegatedRole } from '../../metadata/document.js'
-import { delegatedPath, isUpgradePath } from '../../metadata/targets.js'
+import { delegatedPath, isUpgradePath, readTargets, upgradePath, type TargetsMetadata } from '../../metadata/targets.js'
+import { verifyThreshold } from '../../metadata/threshold.js'
 import { lapsedUpgrades } from '../../trust/list-upgrades.js'
+import { titleOf } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
 import { upgradeTargets } from '../bodies.js'
-import { baseMissing, cannotPropose, type BodyRules, type Frame } from '../register.js'
-import { changeRole, keysInUse, rawRole, roleChangesSchema, type RawKeys, type RoleChange } from './role-change.js'
-import { knownTargets } from './upgrade.js'
+import { baseMissing, baseOf, cannotPropose, type BodyRules, type Frame } from '../register.js'
+import {
+  changeRole,
+  describeRoleChange,
+  describeSameRole,
+  keysInUse,
+  rawRole,
+  roleChangesSchema,
+  sameHolders,
+  type RawKeys,
+  type RoleChange
+} from './role-change.js'
 
 /** Changes which keys may sign halt and admission documents. An empty change only renews the targets document. */
 export interface TargetsChange {
@@ -20,11 +31,14 @@ export interface TargetsChange {
   readonly upTo?: number
 }
 
+const noKeys = { keys: {}, keyIds: [], threshold: 1 }
+
 const changeSchema = z.strictObject({ roles: roleChangesSchema(delegatedRoles), upTo: z.int().min(1).exactOptional() })
 
 export const targetsKind: BodyRules<TargetsChange> = {
   role: 'targets',
   next: nextTargets,
+  describe: describeTargets,
   parse: value => changeSchema.parse(value)
 }
 
@@ -65,7 +79,7 @@ function delegationsOf(signed: JsonObject, { roles: changes }: TargetsChange): J
     const before = delegationOf(signed, role)
     const change = changes[role]
     if (change === undefined) return before === undefined ? [] : [[role, before] as const]
-    return [[role, changeRole(role, before ?? { keys: {}, keyIds: [], threshold: 1 }, change)] as const]
+    return [[role, changeRole(role, before ?? noKeys, change)] as const]
   })
   const listed = roles.map(([name, { keyIds, threshold }]) => ({
     name,
@@ -77,9 +91,70 @@ function delegationsOf(signed: JsonObject, { roles: changes }: TargetsChange): J
   return { delegations: { keys: keysInUse(roles.map(([, each]) => each)), roles: listed } }
 }
 
-export function delegationOf(signed: JsonObject, role: DelegatedRole): RawKeys | undefined {
+function delegationOf(signed: JsonObject, role: DelegatedRole): RawKeys | undefined {
   const delegations = field(signed, 'delegations')
   const listed = field(delegations, 'roles')
   const found = isArray(listed) ? listed.find(each => field(each, 'name') === role) : undefined
   return found === undefined ? undefined : rawRole(field(delegations, 'keys'), found)
+}
+
+/** Returns a targets document's entries plus any other versions that this peer knows. Omits versions rejected by a fork decision. */
+export function knownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
+  const before = field(signed, 'targets')
+  const known = named.run.map(each => [each.version, each] as const)
+  const { run, decisions } = named
+  // When the root resolves a fork by rejecting both descriptors, that version and all later versions become invalid.
+  const end = Math.min(...[...decisions.keys()].filter(version => version > run.length))
+  const versions = [...(targets?.model.upgrades.keys() ?? [])]
+  const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradePath))
+  const kept = Object.entries(isObject(before) ? before : {}).filter(([path]) => !lost.has(path))
+  return { ...Object.fromEntries(kept), ...upgradeTargets(known) }
+}
+
+/**
+ * Describes how a proposed targets document changes the versions, the halt keys and the admission keys. If the authors' keys have been
+ * replaced, describes the whole document, because the new key holders have not approved the existing content.
+ */
+function describeTargets(trusted: TrustState, _change: TargetsChange, body: JsonObject): readonly string[] {
+  const before = (trusted.targets ?? trusted.lapsed.targets[0])?.model.upgrades
+  const signed = baseOf(trusted, 'targets')?.signed ?? {}
+  const lines = [
+    ...describeVersions(trusted, before ?? new Map(), readTargets(body).upgrades),
+    ...delegatedRoles.flatMap(role => {
+      const [held, next] = [delegationOf(signed, role) ?? noKeys, delegationOf(body, role) ?? noKeys]
+      if (!sameHolders(held, next)) return describeRoleChange(role, held, next)
+      return trusted.targets === undefined ? describeSameRole(role, next) : []
+    })
+  ]
+  return [
+    ...(lines.length === 0 ? ['renews the targets: their content stays the same'] : lines),
+    ...delegatedRoles.flatMap(role => describeLapse(trusted, role, body))
+  ]
+}
+
+type Upgrades = TargetsMetadata['upgrades']
+
+/** Describes the versions that were added, removed or given a different descriptor between two targets documents. */
+export function describeVersions(trusted: TrustState, before: Upgrades, after: Upgrades): readonly string[] {
+  const describe = (version: number, hash: string) => `version ${version}, descriptor ${hash}${titleOf(trusted, hash)}`
+  const named = [...after].flatMap(([version, { hash }]) => {
+    if (trusted.targets === undefined) return [`names again: ${describe(version, hash)}`]
+    return before.get(version)?.hash === hash ? [] : [`names: ${describe(version, hash)}`]
+  })
+  const gone = [...before].filter(([version, { hash }]) => after.get(version)?.hash !== hash)
+  return [...named, ...gone.map(([version, { hash }]) => `leaves out: ${describe(version, hash)}`)]
+}
+
+const meanwhile: Readonly<Record<DelegatedRole, string>> = {
+  halt: 'halted versions stay halted',
+  admission: 'only peers with a certificate from a remaining key are admitted'
+}
+
+/** Warns if the new targets document removes keys that signed a halt or admission document, and so invalidates that document (§5). */
+function describeLapse(trusted: TrustState, role: DelegatedRole, body: JsonObject): readonly string[] {
+  const held = trusted[role]
+  if (held === undefined || verifyThreshold(held, role, readTargets(body).delegations).verdict === 'accept') return []
+  return [
+    `invalidates: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${meanwhile[role]}, and no upgrade starts`
+  ]
 }
