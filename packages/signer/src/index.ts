@@ -21,19 +21,23 @@ export {
 } from './admission/issue.js'
 export { invitationLifeMaxMs } from './admission/terms.js'
 export { describeProposal } from './authoring/describe.js'
-export { finishProposals, type FinishedProposals } from './authoring/finish.js'
 export { nextGroup, type AdmissionChange } from './authoring/kinds/admission.js'
 export { orderFor, type HaltInit } from './authoring/kinds/halt.js'
 export type { RoleChange } from './authoring/kinds/role-change.js'
 export { nextVersionFields, type UpgradeChange } from './authoring/kinds/upgrade.js'
 export { createNetwork, type CreatedNetwork } from './authoring/network.js'
-export { refreshTimestamp, type OnlineKeys } from './authoring/online.js'
-export { renewalDue, type RenewalDue } from './authoring/renewal-due.js'
+export { refreshTimestamp, renewalDue, type OnlineKeys, type RenewalDue } from './authoring/online.js'
 export { encodeProposal, parseProposal } from './authoring/proposal-file.js'
 export type { DiscardedProposal, Proposal, ProposalKind, ProposalOf } from './authoring/proposal.js'
 export { numberOf, propose, rebaseProposal, type ProposeInit } from './authoring/propose.js'
-export { signProposal } from './authoring/sign.js'
-export { isComplete, quorumsOf, signersOf } from './authoring/signatures.js'
+export {
+  finishProposals,
+  isComplete,
+  quorumsOf,
+  signersOf,
+  signProposal,
+  type FinishedProposals
+} from './authoring/sign.js'
 export { strategyWords } from './authoring/strategy-words.js'
 export type { KeyProtection } from './keys/key-file.js'
 export {
@@ -47,8 +51,7 @@ export {
 } from './keys/keystore.js'
 export { openLedger, type Ledger, type LedgerEntry } from './keys/ledger.js'
 export { encodeExportedKey, parseExportedKey, type ExportedKey } from './keys/exported-key.js'
-export { readPassphraseFile } from './keys/passphrase-file.js'
-export { assertPrivate } from './keys/private-file.js'
+export { assertPrivate, readPassphraseFile } from './keys/private-file.js'
 export { importPublicKey, schemes, type PublicKey, type Scheme } from './metadata/public-key.js'
 export { createKeyPair, importKeyPair, type KeyPair, type Signer } from './keys/signer.js'
 export { assertUsablePassphrase, type PassphraseSource } from './keys/unlocking.js'
@@ -56,15 +59,26 @@ export type { AdmissionMetadata, Exclusion, GroupConfiguration } from './metadat
 export { delegatedRoles, documentBytesMax, metadataRoles, type MetadataRole } from './metadata/document.js'
 export type { Expiry } from './metadata/expiry.js'
 export type { HaltOrder } from './metadata/halt.js'
+export { haltsOf } from './trust/halt-register.js'
 export { repositoryOf } from './trust/repository.js'
-export { admissionOf, latestAdmission, sameAdmission } from './trust/admission.js'
 export { explainTrust } from './trust/explain.js'
-export { decisionsOf, forksOf } from './trust/forks.js'
-export { haltsOf } from './trust/halts.js'
 export { documentsMissingFrom, headsOf, isBehind, parseHeads, type Heads } from './trust/heads.js'
-export { authorizedKeys, keyOf, thresholdOf } from './trust/holders.js'
 export { documentsOf, restoreTrust, type TrustedDocument } from './trust/documents.js'
-export { freshUntilMs, isPrivateNetwork, missingDescriptors, rolesToSign, trustedUpgrades } from './trust/reading.js'
+export {
+  admissionOf,
+  authorizedKeys,
+  decisionsOf,
+  forksOf,
+  freshUntilMs,
+  isPrivateNetwork,
+  keyOf,
+  latestAdmission,
+  missingDescriptors,
+  rolesToSign,
+  sameAdmission,
+  thresholdOf,
+  trustedUpgrades
+} from './trust/reading.js'
 export {
   emptyTrust,
   type DocumentInfo,

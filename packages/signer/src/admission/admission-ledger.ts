@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { appendLines, parseLines, readLineFile } from '../keys/line-file.js'
+import { appendLines, parseLines, readLineFile } from '../keys/private-file.js'
 
 const issuedSchema = z.strictObject({
   format: z.literal(1),

@@ -3,7 +3,7 @@
 
 import type { Signer } from '../keys/signer.js'
 import { verifies } from '../metadata/public-key.js'
-import { keyOf } from '../trust/holders.js'
+import { keyOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 
 /** Signs a pass for one peer. @throws InstarError KeyLocked, SignerFailed */

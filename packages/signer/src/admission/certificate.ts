@@ -2,12 +2,16 @@ import { accept, ignore, peerIdText, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { createPublicKeyOf, verifies } from '../metadata/public-key.js'
 import { field, type JsonObject } from '../metadata/canonical.js'
-import { admissionOf } from '../trust/admission.js'
+import { admissionOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
-import { readEnvelope, type AdmissionEnvelope } from './envelope.js'
+import {
+  badSignature,
+  parseBoundedCertificate,
+  readEnvelope,
+  verifyByRole,
+  type AdmissionEnvelope
+} from './envelope.js'
 import { readInvitation, type Invitation } from './invitation.js'
-import { parseBoundedCertificate } from './shape.js'
-import { badSignature, verifyByRole } from './signatures.js'
 import { clockToleranceMs, flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
 
 // A peer signs its own certificate with the key of an invitation, so it could backdate the certificate after the invitation has expired.

@@ -1,7 +1,19 @@
-import { accept, certificateBytesMax, InstarError, reject, type Json, type Verdict } from '@instar/core'
+import {
+  accept,
+  certificateBytesMax,
+  ignore,
+  InstarError,
+  parseBoundedJson,
+  reject,
+  type Json,
+  type Verdict
+} from '@instar/core'
 import { sortSignatures } from '../authoring/bodies.js'
 import { canonicalBytes, field, flawOfValues, isObject, type JsonObject } from '../metadata/canonical.js'
 import { parseSignatures, type Signature } from '../metadata/document.js'
+import { verifies } from '../metadata/public-key.js'
+import { authorizedKeys, keyOf, thresholdOf } from '../trust/reading.js'
+import type { TrustState } from '../trust/state.js'
 
 /**
  * The types of document, other than TUF metadata, that admission keys sign. The signature covers the type, so an invitation cannot pass as
@@ -48,4 +60,50 @@ export function encodeBounded(type: AdmissionType, json: JsonObject): Uint8Array
     `The ${type} would have ${bytes.byteLength} bytes, but peers accept at most ${certificateBytesMax}: use fewer groups or fewer signatures.`,
     { detail: { bytes: bytes.byteLength, limit: certificateBytesMax } }
   )
+}
+
+/** These parser limits allow a certificate with 16 groups and two lists of 16 signatures. */
+const limits = { bytesMax: certificateBytesMax, depthMax: 5, itemsMax: 400 }
+
+/**
+ * Parses a certificate or invitation as JSON. It checks size, depth and number of values before `JSON.parse`, because any peer can send
+ * unsigned data (R19). Never throws.
+ */
+export function parseBoundedCertificate(bytes: Uint8Array): Verdict<JsonObject> {
+  const json = parseBoundedJson(bytes, limits)
+  if (json.verdict !== 'accept') return json
+  return isObject(json.value) ? accept(json.value) : reject('NotACertificate', 'not a JSON object')
+}
+
+/**
+ * Checks the signatures of a certificate or invitation against the admission keys and their threshold. Returns the valid signatures.
+ *
+ * If a known key's signature is invalid, the result is `reject`, because the document can never become valid. If too few known keys have
+ * signed, the result is `ignore`, because this peer may learn of more keys later.
+ */
+export function verifyByRole(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<readonly Signature[]> {
+  const holders = authorizedKeys(trusted, 'admission')
+  const threshold = thresholdOf(trusted, 'admission')
+  const claimed = envelope.signatures.filter(({ keyId }) => holders.includes(keyId))
+  // Do not spend time on verification if there are too few signatures anyway (R19).
+  if (claimed.length < threshold) return tooFew(claimed.length, threshold)
+  const verified: Signature[] = []
+  for (const signature of claimed) {
+    const key = keyOf(trusted, 'admission', signature.keyId)
+    if (key === undefined) continue
+    if (!verifies(key, envelope.body, signature.sig)) return badSignature(signature)
+    verified.push(signature)
+  }
+  return verified.length < threshold ? tooFew(verified.length, threshold) : accept(verified)
+}
+
+export function badSignature({ keyId }: Signature): Verdict<never> {
+  return reject('BadSignature', `the signature by key ${keyId.slice(0, 8)} does not match`)
+}
+
+function tooFew(known: number, threshold: number): Verdict<never> {
+  const detail = Number.isFinite(threshold)
+    ? `it needs signatures by ${threshold} of the admission keys known here, and has ${known}`
+    : 'no key known here holds the admission role'
+  return ignore('NeedsNewerTrust', detail)
 }

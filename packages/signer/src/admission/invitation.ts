@@ -4,8 +4,13 @@ import { signBody } from '../authoring/bodies.js'
 import { createPublicKeyOf, type PublicKey } from '../metadata/public-key.js'
 import { createKeyPair, importKeyPair, type KeyPair, type Signer } from '../keys/signer.js'
 import { canonicalBytes } from '../metadata/canonical.js'
-import { encodeBounded, envelopeJson, readEnvelope, type AdmissionEnvelope } from './envelope.js'
-import { parseBoundedCertificate } from './shape.js'
+import {
+  encodeBounded,
+  envelopeJson,
+  parseBoundedCertificate,
+  readEnvelope,
+  type AdmissionEnvelope
+} from './envelope.js'
 import {
   assertLife,
   clockToleranceMs,

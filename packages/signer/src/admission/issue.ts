@@ -2,7 +2,7 @@ import { InstarError, messageOf, peerIdText } from '@instar/core'
 import { signBody, toExpires } from '../authoring/bodies.js'
 import type { Signer } from '../keys/signer.js'
 import { canonicalBytes } from '../metadata/canonical.js'
-import { authorizedKeys, thresholdOf } from '../trust/holders.js'
+import { authorizedKeys, thresholdOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 import {
   confirmedBytes,
@@ -12,10 +12,8 @@ import {
   type Certificate,
   type CertificateParts
 } from './certificate.js'
-import { encodeBounded, envelopeJson } from './envelope.js'
+import { encodeBounded, envelopeJson, parseBoundedCertificate, verifyByRole } from './envelope.js'
 import { bearerKey, parseInvitation, type BearerInvitation } from './invitation.js'
-import { parseBoundedCertificate } from './shape.js'
-import { verifyByRole } from './signatures.js'
 import { termsBody, type TermsInit } from './terms.js'
 
 /** The peer that a certificate admits, and the terms of its admission. */

@@ -4,8 +4,7 @@ import type { TrustState } from '../trust/state.js'
 import { kinds, type DiscardedProposal, type Proposal, type ProposalKind, type ProposalOf } from './proposal.js'
 import { numberOf, roleOf } from './propose.js'
 import { baseOf, registerOf } from './register.js'
-import { assertFits, isPublished } from './sign.js'
-import { quorumsOf, type Quorum } from './signatures.js'
+import { assertFits, isPublished, quorumsOf, type Quorum } from './sign.js'
 import { listOf, short } from '../text.js'
 
 /**

@@ -2,11 +2,16 @@ import { InstarError, invariant } from '@instar/core'
 import type { Signer } from '../keys/signer.js'
 import type { Held } from '../metadata/document.js'
 import { defaultExpiry, livesTooLong, type Expiry } from '../metadata/expiry.js'
-import { names } from '../metadata/meta-entry.js'
 import { firstNumber, numberLimit } from '../metadata/numbers.js'
-import type { SnapshotMetadata } from '../metadata/snapshot.js'
-import { authorizedKeys } from '../trust/holders.js'
-import { activeOf, registerRoles } from '../trust/online-registers.js'
+import { names, type SnapshotMetadata } from '../metadata/snapshot.js'
+import {
+  activeOf,
+  isDominated,
+  matchesSnapshot,
+  registerRoles,
+  rolesBehindSnapshot
+} from '../trust/online-registers.js'
+import { authorizedKeys } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
 import { trust } from '../trust/trust.js'
 import { signDocument, snapshotBody, timestampBody, toExpires, type SnapshotNumbers } from './bodies.js'
@@ -141,4 +146,38 @@ export function adopt(state: TrustState, document: Uint8Array, nowMs: number): T
   const { verdict, state: next } = trust(state, document, nowMs)
   invariant(verdict.verdict === 'accept', `our own document was refused: ${JSON.stringify(verdict)}`)
   return next
+}
+
+/** When a peer with online keys has to sign the next snapshot or timestamp, and why. */
+export interface RenewalDue {
+  /**
+   * The reason for the new signature:
+   * - `join`: the snapshot is outdated, or peers refuse the snapshot or the timestamp. The peer must sign immediately.
+   * - `halfLife`: the timestamp or the snapshot has reached half its lifetime.
+   */
+  readonly why: 'join' | 'halfLife'
+  /** When the renewal is due, in wall-clock milliseconds since 1970. */
+  readonly atMs: number
+}
+
+/**
+ * Returns the time at which {@link refreshTimestamp} must be called next (§5). Returns undefined if this peer is too far behind to sign a
+ * snapshot. That is the case if a required document is missing, or if the peer lacks the targets document listed in the current snapshot.
+ */
+export function renewalDue(state: TrustState, nowMs: number): RenewalDue | undefined {
+  const { timestampMs, snapshotMs } = defaultExpiry
+  const { snapshot, timestamp } = state
+  if (snapshotNumbersOf(state) === undefined) return undefined
+  const absent = snapshot === undefined ? [] : rolesBehindSnapshot(snapshot, state)
+  if (absent.includes('targets')) return undefined
+  if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
+  // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted it while its clock was wrong, or under an
+  // older Instar release.
+  if (livesTooLong(timestamp, nowMs) || livesTooLong(snapshot, nowMs)) return { why: 'join', atMs: 0 }
+  if (isDominated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))
+    return { why: 'join', atMs: 0 }
+  return {
+    why: 'halfLife',
+    atMs: Math.min(timestamp.expiresMs - timestampMs / 2, snapshot.expiresMs - snapshotMs / 2)
+  }
 }

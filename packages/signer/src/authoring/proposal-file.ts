@@ -1,8 +1,8 @@
 import { defined, InstarError, messageOf, parseBoundedJson, type Json, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { digestText, field, flawOfValues, isArray, isObject, type JsonObject } from '../metadata/canonical.js'
-import { digest } from '../metadata/delegated-targets.js'
 import { parseSignatures, signaturesMax, type Signature } from '../metadata/document.js'
+import { digest } from '../metadata/target-entry.js'
 import { kinds, type Proposal, type ProposalKind } from './proposal.js'
 
 const limits = { bytesMax: 16 * 1024 * 1024, depthMax: 14, itemsMax: 1_000_000 }

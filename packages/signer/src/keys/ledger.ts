@@ -1,6 +1,6 @@
 import { defined, InstarError } from '@instar/core'
 import * as z from 'zod'
-import { appendLines, parseLines, readLineFile } from './line-file.js'
+import { appendLines, parseLines, readLineFile } from './private-file.js'
 
 /** Records what each key has signed. It stops a key from signing two documents with the same number (§5). */
 export interface Ledger {

@@ -1,5 +1,9 @@
-import { chmod, mkdir, stat } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { createReadStream } from 'node:fs'
+import { chmod, mkdir, readFile, stat, type FileHandle } from 'node:fs/promises'
+import { buffer } from 'node:stream/consumers'
+import { errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/core'
+import { writeFileSynced } from '@instar/disk'
+import type * as z from 'zod'
 
 /** The permission bits of group and others. A private file has none of them. */
 const othersMask = 0o077
@@ -21,4 +25,83 @@ export async function makePrivateDirectory(path: string): Promise<void> {
   // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
   if (made === undefined) await assertPrivate(path)
   else await chmod(path, 0o700)
+}
+
+const bytesMax = 8192
+
+/**
+ * Reads a passphrase from the first line of a private file.
+ *
+ * @throws InstarError BadInput if the file cannot be read or is empty, KeyUnsafe if other users can read it
+ */
+export async function readPassphraseFile(path: string): Promise<string> {
+  const text = await readStart(path)
+  const [line = ''] = text.split(/\r?\n/, 1)
+  if (line === '') {
+    throw new InstarError('BadInput', `The passphrase file ${path} is empty: its first line is the passphrase.`, {
+      detail: { path }
+    })
+  }
+  return line
+}
+
+async function readStart(path: string): Promise<string> {
+  try {
+    await assertPrivate(path)
+    // Read a stream: the file may be a pipe, which has no size and delivers its content in pieces.
+    return (await buffer(createReadStream(path, { end: bytesMax - 1 }))).toString('utf8')
+  } catch (cause) {
+    if (cause instanceof InstarError) throw cause
+    throw new InstarError('BadInput', `The passphrase file ${path} cannot be read: ${messageOf(cause)}.`, {
+      detail: { path },
+      cause
+    })
+  }
+}
+
+/**
+ * Reads a private file that consists of lines. The text is empty if the file does not exist.
+ *
+ * @throws InstarError BadInput if it cannot be read, KeyUnsafe if other users can access it
+ */
+export async function readLineFile(file: string): Promise<string> {
+  try {
+    const text = await readFile(file, 'utf8')
+    await assertPrivate(file)
+    return text
+  } catch (cause) {
+    if (errorCodeOf(cause) === 'ENOENT') return ''
+    throw cause instanceof InstarError
+      ? cause
+      : new InstarError('BadInput', `The ledger ${file} cannot be read: ${messageOf(cause)}`, { cause })
+  }
+}
+
+/**
+ * Parses all complete lines. Text after the last newline is ignored, because a crash cut it off.
+ *
+ * @param flaw completes the message "Line 7 of …" if a line is damaged
+ */
+export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, flaw: string): readonly T[] {
+  const lines = text.split('\n').slice(0, -1)
+  return lines.map((line, i) => {
+    const parsed = schema.safeParse(maybeParseJson(line))
+    if (parsed.success) return parsed.data
+    throw new InstarError('BadInput', `Line ${i + 1} of ${flaw}`, { detail: { path: file, line: i + 1 } })
+  })
+}
+
+/**
+ * Appends one line for each value, with the field `format: 1`, and syncs the lines to disk. An incomplete last line is removed first.
+ * Creates the file (mode 0600) if it does not exist.
+ *
+ * @param text - the current content of the file
+ */
+export async function appendLines(file: string, text: string, values: readonly object[]): Promise<void> {
+  const whole = text.slice(0, text.lastIndexOf('\n') + 1)
+  const append = async (handle: FileHandle): Promise<void> => {
+    if (whole.length < text.length) await handle.truncate(Buffer.byteLength(whole))
+    await handle.appendFile(values.map(each => `${JSON.stringify({ format: 1, ...each })}\n`).join(''))
+  }
+  await writeFileSynced(file, append, 'a')
 }

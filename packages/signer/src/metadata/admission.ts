@@ -1,7 +1,7 @@
 import { epochMax, peerIdText, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import { field, type JsonObject } from './canonical.js'
-import { digest, parseValue, readDelegatedValues } from './delegated-targets.js'
+import { digest, parseValue, readDelegatedValues } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 

@@ -1,4 +1,5 @@
-import { accept, parseBoundedJson, reject, type Json, type Verdict } from '@instar/core'
+import { isDeepStrictEqual } from 'node:util'
+import { accept, messageOf, parseBoundedJson, reject, type Json, type Verdict } from '@instar/core'
 import {
   canonicalBytes,
   field,
@@ -189,4 +190,34 @@ const lineEnd = 0x0a
 /** Canonical JSON escapes only quotes and backslashes. So line breaks in public keys must be escaped here. */
 function asJson(body: Uint8Array): Uint8Array {
   return body.includes(lineEnd) ? Buffer.from(Buffer.from(body).toString('utf8').replaceAll('\n', '\\n')) : body
+}
+
+/** Orders documents by number, then by expiry, then by hash, so that all peers break ties identically. */
+export function compareDocuments(a: Document, b: Document): number {
+  return a.version - b.version || a.expiresMs - b.expiresMs || compareHashes(a.bodyHash, b.bodyHash)
+}
+
+/** A tie-breaker that prefers the lower hash. Returns a positive number if `a` wins. */
+export function compareHashes(a: string, b: string): number {
+  return a < b ? 1 : a > b ? -1 : 0
+}
+
+/**
+ * Parses the content of a document with `read`, which throws for malformed content. Verify the signatures first: some parsers
+ * (`@tufjs/models`) take more than linear time, so any peer could waste CPU time by sending unsigned data (R19).
+ */
+export function readModel<Model>(document: Document, read: (signed: JsonObject) => Model): Verdict<Model> {
+  try {
+    return accept(read(document.signed))
+  } catch (cause) {
+    return reject('BadMetadata', `${document.role} ${document.version}: ${messageOf(cause)}`)
+  }
+}
+
+/**
+ * Checks that the parsed model equals the signed body. The parser could drop a field or fill in a default, and the peer would then trust a
+ * value that was never signed.
+ */
+export function assertSame(model: unknown, signed: unknown): void {
+  if (!isDeepStrictEqual(model, signed)) throw new TypeError('the parsed model differs from the signed body')
 }

@@ -1,7 +1,6 @@
 import * as z from 'zod'
 import type { JsonObject } from './canonical.js'
-import { digest, parseValue, readDelegatedValues } from './delegated-targets.js'
-import { readPathVersion } from './target-entry.js'
+import { digest, parseValue, readDelegatedValues, readPathVersion } from './target-entry.js'
 
 export const haltOrderSchema = z.strictObject({
   format: z.literal(1),

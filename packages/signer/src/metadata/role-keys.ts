@@ -1,7 +1,7 @@
-import type { Json } from '@instar/core'
-import { readKeyJson, type PublicKey } from './public-key.js'
+import { accept, ignore, reject, type Json, type Verdict } from '@instar/core'
+import { readKeyJson, verifies, type PublicKey } from './public-key.js'
 import { field, isArray, isObject, positiveInteger, type JsonObject } from './canonical.js'
-import { signaturesMax, type MetadataRole } from './document.js'
+import { signaturesMax, type Document, type Envelope, type MetadataRole, type Signature } from './document.js'
 
 /** The keys that are allowed to sign for a role, and how many of them must sign. */
 export interface RoleKeys {
@@ -58,4 +58,53 @@ export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }
     throw new TypeError(`the role ${role} has a threshold that its keys cannot meet`)
   }
   return { keyIds, threshold }
+}
+
+/**
+ * Checks a document's signatures against the keys and threshold that `delegator` lists for a role. Returns the valid signatures.
+ *
+ * The verdict is `reject` if a known key's signature is invalid, because that signature can never become valid. The verdict is `ignore` if
+ * too few known keys have signed, because a newer root may list more keys.
+ */
+export function verifyThreshold(
+  document: Document,
+  role: MetadataRole,
+  delegator: Delegator
+): Verdict<readonly Signature[]> {
+  const claimed = claimedSignatures(document, role, delegator)
+  if (claimed.verdict !== 'accept') return claimed
+  const threshold = delegator.roles[role]?.threshold ?? Infinity
+  const verified: Signature[] = []
+  for (const signature of claimed.value) {
+    const key = delegator.keys.get(signature.keyId)
+    if (key === undefined) continue
+    if (!verifies(key, document.body, signature.sig)) {
+      return reject('BadSignature', `the signature by key ${signature.keyId.slice(0, 8)} does not match this document`)
+    }
+    verified.push(signature)
+  }
+  return verified.length < threshold ? tooFew(document, verified.length, threshold) : accept(verified)
+}
+
+/**
+ * Returns the signatures whose key ids belong to the role, without verifying them. If there are too few, the caller can skip the expensive
+ * verification.
+ */
+export function claimedSignatures(
+  envelope: Envelope,
+  role: MetadataRole,
+  delegator: Delegator
+): Verdict<readonly Signature[]> {
+  const holders = delegator.roles[role]
+  if (holders === undefined) return ignore('NeedsNewerTrust', `no targets known here name keys for the role ${role}`)
+  const { keyIds, threshold } = holders
+  const claimed = envelope.signatures.filter(({ keyId }) => keyIds.includes(keyId))
+  return claimed.length < threshold ? tooFew(envelope, claimed.length, threshold) : accept(claimed)
+}
+
+function tooFew(document: Envelope, known: number, threshold: number): Verdict<never> {
+  return ignore(
+    'NeedsNewerTrust',
+    `${document.role} ${document.version} needs signatures by ${threshold} of the keys known here, and has ${known}`
+  )
 }

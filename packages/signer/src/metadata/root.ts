@@ -1,8 +1,7 @@
 import { Root } from '@tufjs/models'
 import type { Json } from '@instar/core'
 import { digestText, field, isArray, isObject, positiveInteger, type JsonObject } from './canonical.js'
-import { topLevelRoles, type TopLevelRole } from './document.js'
-import { assertSame } from './model.js'
+import { assertSame, topLevelRoles, type TopLevelRole } from './document.js'
 import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
 
 export interface RootMetadata extends Delegator {

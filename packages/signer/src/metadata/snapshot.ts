@@ -1,8 +1,7 @@
-import { Snapshot } from '@tufjs/models'
-import { field, type JsonObject } from './canonical.js'
-import type { DelegatedRole } from './document.js'
-import { readMetaEntry, type MetaEntry } from './meta-entry.js'
-import { assertSame } from './model.js'
+import type { Json } from '@instar/core'
+import { Snapshot, Timestamp } from '@tufjs/models'
+import { digestText, field, isObject, positiveInteger, type JsonObject } from './canonical.js'
+import { assertSame, type DelegatedRole, type Held } from './document.js'
 
 /** The content of a snapshot: references to the newest targets, halt and admission documents. */
 export type SnapshotMetadata = Readonly<Record<'targets' | DelegatedRole, MetaEntry>>
@@ -16,4 +15,51 @@ export function readSnapshot(signed: JsonObject): SnapshotMetadata {
     halt: readMetaEntry(meta, 'halt.json'),
     admission: readMetaEntry(meta, 'admission.json')
   }
+}
+
+export interface TimestampMetadata {
+  readonly snapshot: MetaEntry
+}
+
+/** Reads the content of a timestamp. @throws TypeError if the body is not timestamp metadata */
+export function readTimestamp(signed: JsonObject): TimestampMetadata {
+  assertSame(Timestamp.fromJSON(signed as Parameters<typeof Timestamp.fromJSON>[0]).toJSON(), signed)
+  return { snapshot: readMetaEntry(field(signed, 'meta'), 'snapshot.json') }
+}
+
+/**
+ * A reference from a snapshot or timestamp to another document. Instar writes only the document number, because copies of a document may
+ * differ in their signatures and therefore in their hashes. A length or hash written by another tool is still checked.
+ */
+interface MetaEntry {
+  readonly version: number
+  readonly byteLength: number | undefined
+  readonly hash: string | undefined
+}
+
+/** Reads the entry for `file`. @throws TypeError if it is missing or malformed */
+function readMetaEntry(meta: Json | undefined, file: string): MetaEntry {
+  const entry = field(meta, file)
+  if (!isObject(entry)) throw new TypeError(`there is no entry for ${file}`)
+  const version = positiveInteger(field(entry, 'version'))
+  if (version === undefined) throw new TypeError(`${file} has no version`)
+  const length = field(entry, 'length')
+  const byteLength = positiveInteger(length)
+  if (length !== undefined && byteLength === undefined) throw new TypeError(`the length of ${file} is malformed`)
+  const hashes = field(entry, 'hashes')
+  if (hashes === undefined) return { version, byteLength, hash: undefined }
+  if (!isObject(hashes) || Object.keys(hashes).length !== 1)
+    throw new TypeError(`${file} does not have exactly one sha-256`)
+  const hash = digestText(field(hashes, 'sha256'))
+  if (hash === undefined) throw new TypeError(`the sha-256 of ${file} is malformed`)
+  return { version, byteLength, hash }
+}
+
+/** Whether a snapshot or timestamp entry refers to exactly this document. */
+export function names(entry: MetaEntry, held: Held<unknown>): boolean {
+  return (
+    entry.version === held.version &&
+    (entry.byteLength === undefined || entry.byteLength === held.bytes.byteLength) &&
+    (entry.hash === undefined || entry.hash === held.hash)
+  )
 }

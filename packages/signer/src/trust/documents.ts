@@ -1,6 +1,6 @@
 import { canonicalise, isDelegated, parseEnvelope, parseShape, type Held } from '../metadata/document.js'
+import { verifyThreshold } from '../metadata/role-keys.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
-import { verifyThreshold } from '../metadata/threshold.js'
 import { emptyTrust, type DocumentInfo, type TrustState } from './state.js'
 import { restoreDescriptor } from './descriptors.js'
 import { withDocument } from './registers.js'

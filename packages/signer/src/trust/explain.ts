@@ -3,11 +3,18 @@ import { short } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
 import { toleranceOf } from '../metadata/tolerance.js'
-import { admissionOf } from './admission.js'
-import { decisionsOf, forksOf } from './forks.js'
-import { haltsOf } from './halts.js'
-import { authorizedKeys, thresholdOf } from './holders.js'
-import { freshUntilMs, isPrivateNetwork, missingDescriptors, trustedUpgrades } from './reading.js'
+import { haltsOf } from './halt-register.js'
+import {
+  admissionOf,
+  authorizedKeys,
+  decisionsOf,
+  forksOf,
+  freshUntilMs,
+  isPrivateNetwork,
+  missingDescriptors,
+  thresholdOf,
+  trustedUpgrades
+} from './reading.js'
 import type { TrustState } from './state.js'
 
 /** Describes the trust state as lines of text, for `instar network show`. */

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { sameAdmission } from './admission.js'
-import { haltsOf } from './halts.js'
-import { freshUntilMs, trustedUpgrades } from './reading.js'
+import { haltsOf } from './halt-register.js'
+import { freshUntilMs, sameAdmission, trustedUpgrades } from './reading.js'
 import type { TrustFact, TrustState } from './state.js'
 
 /**

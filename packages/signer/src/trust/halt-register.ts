@@ -1,6 +1,6 @@
-import type { Held } from '../metadata/document.js'
+import { compareDocuments, type Held } from '../metadata/document.js'
 import type { HaltMetadata, HaltOrder } from '../metadata/halt.js'
-import { compareDocuments } from '../metadata/meta-entry.js'
+import type { TrustState } from './state.js'
 
 type Halts = Held<HaltMetadata>
 
@@ -39,7 +39,7 @@ export function settleHalts(verified: readonly Halts[], lapsed: readonly Halts[]
   }
 }
 
-export interface EffectiveOrder {
+interface EffectiveOrder {
   readonly order: HaltOrder
   readonly document: Halts
 }
@@ -50,7 +50,7 @@ export interface EffectiveOrder {
  *
  * A version is identified by its number and the hash of its history, because authors may have signed two versions with the same number.
  */
-export function effectiveOrders(documents: readonly Halts[]): ReadonlyMap<string, EffectiveOrder> {
+function effectiveOrders(documents: readonly Halts[]): ReadonlyMap<string, EffectiveOrder> {
   const orders = new Map<string, EffectiveOrder>()
   for (const document of documents) {
     for (const order of document.model.orders.values()) {
@@ -71,10 +71,30 @@ function compareEffective(a: EffectiveOrder, b: EffectiveOrder): number {
 }
 
 /** Returns a positive number if halt order `a` is stricter than `b`. */
-export function compareOrders(a: HaltOrder, b: HaltOrder): number {
+function compareOrders(a: HaltOrder, b: HaltOrder): number {
   return weight(a) - weight(b)
 }
 
 function weight({ order, unload }: HaltOrder): number {
   return order === 'resume' ? 0 : unload ? 2 : 1
+}
+
+/**
+ * Returns the halt or resume order in force for each version, sorted by version (§4). These orders apply even if the trust documents have
+ * expired.
+ *
+ * An order applies only if it names the version's chain id (the hash of its history). The exception is a version with an unknown chain id
+ * or with two conflicting descriptors. For such a version, the strictest order applies.
+ */
+export function haltsOf({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
+  const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]
+  const firstFork = named.forks[0]?.version ?? Infinity
+  const halts = new Map<number, HaltOrder>()
+  for (const { order } of effectiveOrders(documents).values()) {
+    const own = order.version < firstFork ? named.run[order.version - 1] : undefined
+    if (own !== undefined && own.chainId !== order.chainId) continue
+    const known = halts.get(order.version)
+    if (known === undefined || compareOrders(order, known) > 0) halts.set(order.version, order)
+  }
+  return new Map([...halts].sort(([a], [b]) => a - b))
 }

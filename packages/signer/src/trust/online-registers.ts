@@ -1,7 +1,5 @@
-import { delegatedRoles, type Held } from '../metadata/document.js'
-import { compareDocuments, names } from '../metadata/meta-entry.js'
-import type { SnapshotMetadata } from '../metadata/snapshot.js'
-import type { TimestampMetadata } from '../metadata/timestamp.js'
+import { compareDocuments, delegatedRoles, type Held } from '../metadata/document.js'
+import { names, type SnapshotMetadata, type TimestampMetadata } from '../metadata/snapshot.js'
 import type { TrustState } from './state.js'
 
 type Snapshot = Held<SnapshotMetadata>

@@ -1,8 +1,11 @@
 import { parseDescriptorOrOutline } from '@instar/core'
+import type { AdmissionMetadata } from '../metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { privateRoot } from '../metadata/root.js'
+import type { PublicKey } from '../metadata/public-key.js'
+import { privateRoot, type Decision } from '../metadata/root.js'
 import { matchesSnapshot } from './online-registers.js'
-import type { HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
+import { delegatorOf } from './settle.js'
+import type { Fork, HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
 
 /** A version listed in a trusted targets document, together with the version's descriptor. */
 export interface TrustedUpgrade {
@@ -86,4 +89,93 @@ export function titleOf({ descriptors }: TrustState, hash: string | undefined): 
   if (held === undefined) return ', which is not here'
   const parsed = parseDescriptorOrOutline(held.bytes)
   return parsed.verdict === 'accept' ? ` "${parsed.value.title}"` : ''
+}
+
+/** Returns the ids of the keys that are allowed to sign for a role, according to the newest root or targets. Empty if there are none. */
+export function authorizedKeys(state: TrustState, role: MetadataRole): readonly string[] {
+  return delegatorOf(state, role)?.model.roles[role]?.keyIds ?? []
+}
+
+/**
+ * Returns the key with this id, if it is allowed to sign for the role. Undefined if it is not allowed, or if its algorithm is unknown here.
+ */
+export function keyOf(state: TrustState, role: MetadataRole, keyId: string): PublicKey | undefined {
+  return authorizedKeys(state, role).includes(keyId) ? delegatorOf(state, role)?.model.keys.get(keyId) : undefined
+}
+
+/** Returns how many keys of a role must sign. Infinite if the role has no keys. */
+export function thresholdOf(state: TrustState, role: MetadataRole): number {
+  return delegatorOf(state, role)?.model.roles[role]?.threshold ?? Infinity
+}
+
+/** Two descriptors that were signed for one version, and the keys that signed each (R20). */
+export interface ForkEvidence extends Fork {
+  readonly sides: readonly ForkSide[]
+}
+
+/**
+ * One of the two conflicting descriptors of a forked version. `revision` is the number of the newest targets document that lists the
+ * descriptor. `signedBy` holds the ids of that document's signing keys.
+ */
+interface ForkSide {
+  readonly hash: string
+  readonly revision: number
+  readonly signedBy: readonly string[]
+}
+
+/** Returns, in ascending order, the versions that have two conflicting descriptors and await a decision by the root key holders. */
+export function forksOf(state: TrustState): readonly ForkEvidence[] {
+  return state.named.forks.map(({ version, hashes }) => ({
+    version,
+    hashes,
+    sides: hashes.map(hash => sideOf(state, version, hash))
+  }))
+}
+
+function sideOf({ targets, targetsEvidence }: TrustState, version: number, hash: string): ForkSide {
+  const revision = [targets, ...targetsEvidence].find(each => each?.model.upgrades.get(version)?.hash === hash)
+  return { hash, revision: revision?.version ?? 0, signedBy: revision?.signatures.map(each => each.keyId) ?? [] }
+}
+
+/**
+ * Returns the newest root's decisions between conflicting descriptors, by version. A decision is the hash of the winner, or `none` (§6).
+ */
+export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision> {
+  return named.decisions
+}
+
+const emptyAdmission: AdmissionMetadata = Object.freeze({
+  revoked: new Set<string>(),
+  excluded: new Map<string, never>(),
+  tokens: new Map<string, never>(),
+  groups: new Map<string, never>(),
+  support: new Set<string>()
+})
+
+/**
+ * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
+ * The tokens and support members of such a document are not valid, because a thief of the old keys may have added them.
+ */
+export function admissionOf(state: TrustState): AdmissionMetadata {
+  const { tokens, support } = emptyAdmission
+  return state.admission?.model ?? { ...latestAdmission(state), tokens, support }
+}
+
+/**
+ * Returns the content of the newest admission document, even if a key rotation invalidated it. The next admission document builds on this
+ * content.
+ */
+export function latestAdmission({ admission, lapsed }: TrustState): AdmissionMetadata {
+  return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
+}
+
+/** Whether both trust states admit the same peers. */
+export function sameAdmission(a: TrustState, b: TrustState): boolean {
+  if (a.admission !== b.admission || a.lapsed.admissions[0] !== b.lapsed.admissions[0]) return false
+  return a.targets === b.targets || admissionRoleJson(a) === admissionRoleJson(b)
+}
+
+/** Serializes the admission role for comparison. Comparing key ids is enough, because each id is the hash of its key. */
+function admissionRoleJson(state: TrustState): string {
+  return JSON.stringify(delegatorOf(state, 'admission')?.model.roles.admission ?? {})
 }

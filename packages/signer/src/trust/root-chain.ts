@@ -1,8 +1,7 @@
 import { accept, ignore, reject, type Verdict } from '@instar/core'
-import { hold, type Document, type Held } from '../metadata/document.js'
-import { readModel } from '../metadata/model.js'
+import { hold, readModel, type Document, type Held } from '../metadata/document.js'
+import { verifyThreshold } from '../metadata/role-keys.js'
 import { readRoot, readRootKeys, type RootMetadata } from '../metadata/root.js'
-import { verifyThreshold } from '../metadata/threshold.js'
 import { candidatesOf, judgeAgain, settle } from './settle.js'
 import type { TrustState } from './state.js'
 

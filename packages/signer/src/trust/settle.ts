@@ -1,12 +1,9 @@
 import type { AdmissionMetadata } from '../metadata/admission.js'
-import { hold, isDelegated, type Held, type MetadataRole } from '../metadata/document.js'
+import { compareDocuments, hold, isDelegated, type Held, type MetadataRole } from '../metadata/document.js'
 import type { HaltMetadata } from '../metadata/halt.js'
-import type { Delegator } from '../metadata/role-keys.js'
-import type { SnapshotMetadata } from '../metadata/snapshot.js'
+import { verifyThreshold, type Delegator } from '../metadata/role-keys.js'
+import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { Delegations, TargetsMetadata } from '../metadata/targets.js'
-import { verifyThreshold } from '../metadata/threshold.js'
-import type { TimestampMetadata } from '../metadata/timestamp.js'
-import { settleAdmission } from './admission-register.js'
 import { settleHalts } from './halt-register.js'
 import { listUpgrades } from './list-upgrades.js'
 import { settleOnline } from './online-registers.js'
@@ -127,4 +124,23 @@ export function heldDocuments(state: TrustState): readonly Held<unknown>[] {
 /** Returns the documents that are kept only as evidence of a mistake or an attack (R20). */
 export function evidenceOf({ targetsEvidence, haltEvidence, admissionEvidence }: TrustState): readonly Held<unknown>[] {
   return [...targetsEvidence, ...haltEvidence, ...admissionEvidence]
+}
+
+type Admission = Held<AdmissionMetadata>
+
+interface AdmissionRegister extends Pick<TrustState, 'admission' | 'admissionEvidence'> {
+  /** Holds the newest admission document while it is invalid after a key rotation. Empty at all other times. */
+  readonly lapsedAdmissions: readonly Admission[]
+}
+
+/** Picks the active admission document (§5). Each document contains all admission rules, so only the highest-numbered one matters. */
+function settleAdmission(verified: readonly Admission[], lapsed: readonly Admission[]): AdmissionRegister {
+  const [winner, ...others] = [...verified].sort((a, b) => compareDocuments(b, a))
+  const [last] = [...lapsed].sort((a, b) => compareDocuments(b, a))
+  // A key rotation invalidated the newest document. Do not fall back to an older document, which could readmit excluded peers (R19).
+  if (last !== undefined && last.version >= (winner?.version ?? 0)) {
+    return { admission: undefined, admissionEvidence: [], lapsedAdmissions: [last] }
+  }
+  const rival = others.find(each => each.version === winner?.version)
+  return { admission: winner, admissionEvidence: rival === undefined ? [] : [rival], lapsedAdmissions: [] }
 }

@@ -1,9 +1,8 @@
 import type { AdmissionMetadata } from '../metadata/admission.js'
 import type { HaltMetadata } from '../metadata/halt.js'
 import type { Decision, RootMetadata } from '../metadata/root.js'
-import type { SnapshotMetadata } from '../metadata/snapshot.js'
+import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
-import type { TimestampMetadata } from '../metadata/timestamp.js'
 import type { Held, MetadataRole } from '../metadata/document.js'
 
 /**

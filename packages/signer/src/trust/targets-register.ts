@@ -1,5 +1,4 @@
-import type { Held } from '../metadata/document.js'
-import { compareDocuments, compareHashes } from '../metadata/meta-entry.js'
+import { compareDocuments, compareHashes, type Held } from '../metadata/document.js'
 import type { Decision } from '../metadata/root.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
 import type { TrustState } from './state.js'

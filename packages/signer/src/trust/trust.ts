@@ -1,7 +1,7 @@
 import { accept, ignore, type Verdict } from '@instar/core'
 import { field, hashOf } from '../metadata/canonical.js'
 import { canonicalise, documentBytesMax, parseEnvelope, parseShape, type Document } from '../metadata/document.js'
-import { claimedSignatures } from '../metadata/threshold.js'
+import { claimedSignatures } from '../metadata/role-keys.js'
 import { judgeDescriptor } from './descriptors.js'
 import { factsBetween } from './facts.js'
 import { judgeRegister } from './registers.js'

@@ -23,7 +23,7 @@ import {
 } from '../../metadata/admission.js'
 import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
 import { listOf } from '../../text.js'
-import { admissionOf, latestAdmission } from '../../trust/admission.js'
+import { admissionOf, latestAdmission } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
 import { delegatedBody, withSupport } from '../bodies.js'
 import { cannotPropose, missingBaseWarning, type BodyRules, type Frame } from '../register.js'
