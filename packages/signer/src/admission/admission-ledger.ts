@@ -30,11 +30,10 @@ export interface AdmissionLedger {
 /** Opens an append-only file with one JSON object per line. Creates it (mode 0600) if it does not exist. */
 export function openAdmissionLedger(file: string): AdmissionLedger {
   const flaw = `${file} is damaged: restore the file from a copy. It lists all issued certificates and invitations, and you need their serials to revoke them.`
-  const read = (text: string): readonly Issued[] => parseLines(text, issuedSchema, file, flaw)
   return {
     async record(issued) {
       const text = await readLineFile(file)
-      read(text)
+      parseLines(text, issuedSchema, file, flaw)
       await appendLines(file, text, [issued])
     }
   }

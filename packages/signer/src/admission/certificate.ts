@@ -1,4 +1,4 @@
-import { accept, ignore, peerIdText, reject, type Verdict } from '@instar/core'
+import { accept, ignore, peerIdText, reject, toIsoTime, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { createPublicKeyOf, verifies } from '../metadata/public-key.js'
 import { field, type JsonObject } from '../metadata/canonical.js'
@@ -193,11 +193,8 @@ export function judgeCertificate(trusted: TrustState, bytes: Uint8Array, nowMs: 
   const { notBeforeMs, expiresMs, serial } = withoutRevokedWitness(trusted, verified.value)
   if (isRevoked(trusted, verified.value)) return ignore('CertificateRevoked', `certificate ${serial} was revoked`)
   if (nowMs >= expiresMs)
-    return ignore('CertificateExpired', `certificate ${serial} expired at ${new Date(expiresMs).toISOString()}`)
+    return ignore('CertificateExpired', `certificate ${serial} expired at ${toIsoTime(expiresMs)}`)
   if (nowMs < notBeforeMs)
-    return ignore(
-      'CertificateNotYetValid',
-      `certificate ${serial} is not valid before ${new Date(notBeforeMs).toISOString()}`
-    )
+    return ignore('CertificateNotYetValid', `certificate ${serial} is not valid before ${toIsoTime(notBeforeMs)}`)
   return verified
 }

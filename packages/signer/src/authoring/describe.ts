@@ -66,18 +66,15 @@ function describeMisfit(proposal: Proposal, trusted: TrustState): readonly strin
 }
 
 function describeQuorum({ by, threshold, keyIds, signed }: Quorum, role: string): string {
+  const signers = role === 'targets' ? 'authors' : `${role} keys`
   const whose = role === 'root' ? ` of ${by}` : ''
   const needed = Number.isFinite(threshold) ? threshold : '?'
   const spare = keyIds.length > threshold ? `, which ${plural(keyIds.length, 'key')} may give` : ''
-  return `signed by ${signed.length} of ${needed} ${signersName(role)}${whose}${listOf(signed.map(each => short(each.keyId)))}${spare}`
+  return `signed by ${signed.length} of ${needed} ${signers}${whose}${listOf(signed.map(each => short(each.keyId)))}${spare}`
 }
 
 function describeDiscarded({ hash, keyIds }: DiscardedProposal): string {
   return `REPLACES a proposal for the same version (descriptor ${short(hash)}) that was discarded after ${plural(keyIds.length, 'key')} had signed it${listOf(keyIds.map(short))}: if enough keys sign both, anyone can publish both, and then no peer upgrades`
-}
-
-function signersName(role: string): string {
-  return role === 'targets' ? 'authors' : `${role} keys`
 }
 
 function textOf(value: Json | undefined): string {

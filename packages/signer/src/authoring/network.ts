@@ -56,7 +56,8 @@ export interface CreatedNetwork {
  */
 export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> {
   const { keystore, nowMs } = init
-  const roles = rolesOf(init)
+  const entries = metadataRoles.map(role => [role, roleOf(init, role)])
+  const roles = Object.fromEntries(entries) as Record<MetadataRole, RoleInit>
   const root = rootBody(1, roles, toExpires(nowMs + defaultExpiry.rootMs))
   const rootSigned = init.isPrivate === true ? { ...root, instar: privateRoot } : root
   const network = canonicalHash(rootSigned)
@@ -79,10 +80,6 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const inOrder = [...Object.values(documents), descriptor]
   inOrder.reduce((state, document) => adopt(state, document, nowMs), emptyTrust(network))
   return { network, documents, descriptor }
-}
-
-function rolesOf(init: NetworkInit): Record<MetadataRole, RoleInit> {
-  return Object.fromEntries(metadataRoles.map(role => [role, roleOf(init, role)])) as Record<MetadataRole, RoleInit>
 }
 
 function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole): RoleInit {

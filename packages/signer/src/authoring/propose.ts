@@ -48,12 +48,11 @@ export function propose<Kind extends ProposalKind>(
  *
  * @throws as {@link propose}
  */
-export function rebaseProposal(proposal: Proposal, init: ProposeInit): Proposal {
-  return rebase<ProposalKind>(proposal, init) as Proposal
-}
-
-function rebase<Kind extends ProposalKind>({ kind, change }: ProposalOf<Kind>, init: ProposeInit): ProposalOf<Kind> {
-  return propose(kind, kinds[kind].rebase?.(change, init.trusted) ?? change, init)
+export function rebaseProposal<Kind extends ProposalKind>(
+  { kind, change }: ProposalOf<Kind>,
+  init: ProposeInit
+): Proposal {
+  return propose(kind, kinds[kind].rebase?.(change, init.trusted) ?? change, init) as Proposal
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { MetadataRole } from './document.js'
+import type { Envelope, MetadataRole } from './document.js'
 
 const dayMs = 86_400_000
 
@@ -36,9 +36,6 @@ export function latestExpiryMs(role: MetadataRole, nowMs: number): number {
 }
 
 /** Whether a document expires later than {@link latestExpiryMs} allows. */
-export function livesTooLong(
-  { role, expiresMs }: { readonly role: MetadataRole; readonly expiresMs: number },
-  nowMs: number
-): boolean {
+export function livesTooLong({ role, expiresMs }: Pick<Envelope, 'role' | 'expiresMs'>, nowMs: number): boolean {
   return expiresMs > latestExpiryMs(role, nowMs)
 }

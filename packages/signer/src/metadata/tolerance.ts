@@ -24,12 +24,9 @@ export interface Tolerance {
  */
 export function toleranceOf(role: MetadataRole, { keys, threshold }: Quorum): Tolerance {
   const absent = keys - threshold
-  const signing = isHarmedByTwoBodies(role) ? 2 * threshold - keys - 1 : threshold - 1
+  const isHarmedByTwoBodies = role === 'root' || role === 'targets'
+  const signing = isHarmedByTwoBodies ? 2 * threshold - keys - 1 : threshold - 1
   return { dishonest: Math.max(0, Math.min(signing, absent)), absent }
-}
-
-function isHarmedByTwoBodies(role: MetadataRole): boolean {
-  return role === 'root' || role === 'targets'
 }
 
 /** The smallest number of keys with which the root or targets role tolerates one dishonest key holder. */

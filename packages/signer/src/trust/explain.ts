@@ -1,4 +1,4 @@
-import { parseDescriptorOrOutline, plural } from '@instar/core'
+import { plural } from '@instar/core'
 import { short } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
@@ -13,6 +13,7 @@ import {
   isPrivateNetwork,
   missingDescriptors,
   thresholdOf,
+  titleOf,
   trustedUpgrades
 } from './reading.js'
 import type { TrustState } from './state.js'
@@ -47,8 +48,10 @@ function registerLine(
   { [role]: held }: TrustState,
   nowMs: number
 ): string {
-  if (held !== undefined) return `${what} ${held.version}, ${expiry(held.expiresMs, nowMs)}, signed by ${signers(held)}`
-  return `${what}: none signed by the current keys, so no new upgrade starts (instar network renew --role ${role})`
+  if (held === undefined)
+    return `${what}: none signed by the current keys, so no new upgrade starts (instar network renew --role ${role})`
+  const signers = held.signatures.map(each => short(each.keyId)).join(', ')
+  return `${what} ${held.version}, ${expiry(held.expiresMs, nowMs)}, signed by ${signers}`
 }
 
 function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
@@ -94,11 +97,9 @@ function haltLines(state: TrustState): readonly string[] {
 }
 
 function versionLines(state: TrustState): readonly string[] {
-  const lines = trustedUpgrades(state).map(({ version, descriptorHash, descriptorBytes }) => {
-    const parsed = parseDescriptorOrOutline(descriptorBytes)
-    const title = parsed.verdict === 'accept' ? ` "${parsed.value.title}"` : ''
-    return `version ${version}${title}, descriptor ${short(descriptorHash)}`
-  })
+  const lines = trustedUpgrades(state).map(
+    ({ version, descriptorHash: hash }) => `version ${version}${titleOf(state, hash)}, descriptor ${short(hash)}`
+  )
   return [
     ...lines,
     ...missingDescriptors(state).map(each => `version ${each.version}, descriptor ${short(each.hash)} not here yet`)
@@ -113,10 +114,6 @@ function forkLines(state: TrustState): readonly string[] {
     )
     return `version ${version} is FORKED: ${who.join('; ')}. No peer upgrades to it until the root role decides.`
   })
-}
-
-function signers({ signatures }: { readonly signatures: readonly { readonly keyId: string }[] }): string {
-  return signatures.map(each => short(each.keyId)).join(', ')
 }
 
 function freshness(untilMs: number, nowMs: number): string {

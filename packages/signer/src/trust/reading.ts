@@ -125,11 +125,7 @@ interface ForkSide {
 
 /** Returns, in ascending order, the versions that have two conflicting descriptors and await a decision by the root key holders. */
 export function forksOf(state: TrustState): readonly ForkEvidence[] {
-  return state.named.forks.map(({ version, hashes }) => ({
-    version,
-    hashes,
-    sides: hashes.map(hash => sideOf(state, version, hash))
-  }))
+  return state.named.forks.map(fork => ({ ...fork, sides: fork.hashes.map(hash => sideOf(state, fork.version, hash)) }))
 }
 
 function sideOf({ targets, targetsEvidence }: TrustState, version: number, hash: string): ForkSide {

@@ -1,6 +1,7 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { canonicalBytes, field, hashOf, isObject, type JsonObject } from '../metadata/canonical.js'
+import { canonicalBytes, hashOf, type JsonObject } from '../metadata/canonical.js'
 import { delegatedRoles } from '../metadata/document.js'
+import { readDelegatedValues } from '../metadata/target-entry.js'
 import { upgradePath } from '../metadata/targets.js'
 import { freshUntilMs } from './reading.js'
 import type { TrustState } from './state.js'
@@ -73,12 +74,8 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
  * Returns halt orders and admission rules as separate files for other TUF clients. Instar reads the same values from the trust documents.
  */
 function valuesOf(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
-  const targets = signed && field(signed, 'targets')
-  if (!isObject(targets)) return []
-  return Object.entries(targets).flatMap(([path, entry]) => {
-    const value = field(entry, 'custom')
-    return value === undefined ? [] : [[path, canonicalBytes(value)] as const]
-  })
+  if (signed === undefined) return []
+  return [...readDelegatedValues(signed)].map(([path, value]) => [path, canonicalBytes(value)])
 }
 
 function setTarget(files: Map<string, Uint8Array>, path: string, bytes: Uint8Array): void {

@@ -66,7 +66,9 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
       throw cannotPropose(`its order is for version ${order.version} of another history`)
   }
   for (;;) {
-    const body = delegatedBody('halt', version, valuesOf(current), expires)
+    const sorted = [...current.values()].sort((a, b) => a.version - b.version)
+    const values = sorted.map(order => [haltPath(order.version), order] as const)
+    const body = delegatedBody('halt', version, values, expires)
     if (canonicalBytes(body).byteLength + envelopeBytes <= documentBytesMax.halt) return body
     const oldest = dispensable(current, changed)
     if (oldest === undefined) throw cannotPropose('the document is too long: shorten the reasons')
@@ -81,11 +83,6 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
 function dispensable(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
   const free = [...current.values()].filter(each => !changed.has(each.version) && each.order === 'resume')
   return free.length === 0 ? undefined : Math.min(...free.map(each => each.version))
-}
-
-function valuesOf(orders: ReadonlyMap<number, HaltOrder>): readonly (readonly [string, JsonObject])[] {
-  const sorted = [...orders.values()].sort((a, b) => a.version - b.version)
-  return sorted.map(order => [haltPath(order.version), { ...order }] as const)
 }
 
 /** Describes the halt and resume orders that a proposed halt document adds, keeps and drops. */

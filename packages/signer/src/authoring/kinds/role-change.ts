@@ -3,6 +3,7 @@ import * as z from 'zod'
 import type { MetadataRole } from '../../metadata/document.js'
 import { createPublicKeyOf, schemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'
 import { field, isObject, type JsonObject } from '../../metadata/canonical.js'
+import type { RoleKeys } from '../../metadata/role-keys.js'
 import { digest } from '../../metadata/target-entry.js'
 import { soundQuorum, toleranceOf } from '../../metadata/tolerance.js'
 import { short } from '../../text.js'
@@ -17,10 +18,8 @@ export interface RoleChange {
 }
 
 /** The keys and the threshold of a role, in the JSON form that root and targets documents use. */
-export interface RawKeys {
+export interface RawKeys extends RoleKeys {
   readonly keys: JsonObject
-  readonly keyIds: readonly string[]
-  readonly threshold: number
 }
 
 /**
@@ -41,7 +40,7 @@ export function changeRole(role: string, before: RawKeys, { add, remove, thresho
   return changed
 }
 
-function assertThreshold(role: string, { keyIds, threshold }: Pick<RawKeys, 'keyIds' | 'threshold'>): void {
+function assertThreshold(role: string, { keyIds, threshold }: RoleKeys): void {
   // More than half of the authors must sign. Otherwise two separate groups of authors could sign two descriptors for one version (§5).
   const lowest = role === 'targets' ? Math.floor(keyIds.length / 2) + 1 : 1
   // The threshold for snapshots and timestamps must be 1, because a single peer signs them automatically.
