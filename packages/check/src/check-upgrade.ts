@@ -2,15 +2,14 @@ import { rm, mkdtemp } from 'node:fs/promises'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assertNodeVersion, defined } from '@instar/core'
-import type { ArgumentsByMethod } from './arguments/arguments-of.js'
+import type { ArgumentsByMethod } from './arguments/pools.js'
 import { mergeCoverage, noCoverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { NetworkSpecification } from './network-specification.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { lineageOf, type Versions } from './versions.js'
-import type { Specified } from './workers/messages.js'
-import { WorkerExaminer, describeModules } from './workers/worker-examiner.js'
+import { describeModules, WorkerExaminer, type Specified } from './workers/worker-examiner.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {

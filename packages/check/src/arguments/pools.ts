@@ -1,8 +1,11 @@
 import fc from 'fast-check'
+import { messageOf } from '@instar/core'
+import type { Contract, Method } from '@instar/simulator-runtime'
 import type { Call } from '../reference/calls.js'
+import type { ArgumentsArbitrary } from '../specification.js'
 import { contractOf, revisionOf, type Lineage } from '../versions.js'
-import { generatorsOf, isValid, type ArgumentsByMethod } from './arguments-of.js'
-import type { Accepts } from './parts.js'
+import { arbitraryOf, NotDerivable, type JsonSchema } from './from-json-schema.js'
+import { partsOf, type Accepts } from './parts.js'
 
 /** Sample calls of one method at one version, without edge cases. */
 export interface MethodPool {
@@ -62,4 +65,83 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
     ;(declared.kind === 'command' ? commands : queries).push({ version, method, calls, accepts })
   }
   return { commands, queries }
+}
+
+export type ArgumentsByMethod = Readonly<Record<string, ArgumentsArbitrary<readonly unknown[]> | undefined>>
+export type Generators = ReadonlyMap<string, fc.Arbitrary<readonly unknown[]>>
+
+/**
+ * Returns an argument generator for every method of a contract. If the author supplied no generator, it is derived from the validator.
+ *
+ * @throws TypeError that names the methods whose arguments the author has to provide
+ */
+export function generatorsOf(contract: Contract, given: ArgumentsByMethod): Generators {
+  const generators = new Map<string, fc.Arbitrary<readonly unknown[]>>()
+  const missing: string[] = []
+  for (const [name, method] of Object.entries(contract.methods)) {
+    if (method.kind === 'flow') continue
+    try {
+      const arbitrary = given[name]?.(fc) ?? derived(method)
+      generators.set(name, arbitrary)
+    } catch (error) {
+      if (!(error instanceof NotDerivable)) throw error
+      missing.push(`${name} (${error.message})`)
+    }
+  }
+  if (missing.length > 0) {
+    const example = missing[0]?.split(' ')[0] ?? ''
+    throw new TypeError(
+      `Cannot generate arguments for ${missing.map(each => `${contract.name}.${each}`).join(', ')}. Provide them in the specification: arguments: { ${example}: fc => fc.tuple(…) }.`
+    )
+  }
+  return generators
+}
+
+/** Returns whether a method accepts these arguments. If the validator is asynchronous, returns true without waiting for it. */
+export function isValid(method: Method, args: readonly unknown[]): boolean {
+  try {
+    const result = method.input['~standard'].validate(args)
+    if (!(result instanceof Promise)) return result.issues === undefined
+    result.catch(() => undefined)
+    return true
+  } catch {
+    return false
+  }
+}
+
+interface WithJsonSchema {
+  readonly jsonSchema?: { input(options: object): JsonSchema }
+}
+
+/**
+ * Derives arguments from the description of a validator in Standard JSON Schema. It works with zod (4.2), arktype (2.1.28) and valibot's
+ * `toStandardJsonSchema`.
+ */
+function derived(method: Method): fc.Arbitrary<readonly unknown[]> {
+  const { jsonSchema } = method.input['~standard'] as WithJsonSchema
+  if (jsonSchema === undefined) throw new NotDerivable('its validator does not describe the accepted values')
+  let schema: JsonSchema
+  try {
+    schema = jsonSchema.input({ target: 'draft-2020-12' })
+  } catch (error) {
+    throw new NotDerivable(`its validator does not describe the accepted values: ${messageOf(error)}`)
+  }
+  return arbitraryOf(schema) as fc.Arbitrary<readonly unknown[]>
+}
+
+const propertyNames = new WeakMap<object, ReadonlySet<string>>()
+
+/** Returns the names of all properties that a validator declares, at any depth. Other keys of a value are data, as in `z.record`. */
+export function propertyNamesOf(validator: Method['output']): ReadonlySet<string> {
+  const known = propertyNames.get(validator)
+  if (known !== undefined) return known
+  const names = new Set<string>()
+  propertyNames.set(validator, names)
+  try {
+    const schema = (validator['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
+    for (const { path } of partsOf(schema)) if (path.at(-2) === 'properties') names.add(String(path.at(-1)))
+  } catch {
+    // Ignore a validator that has no JSON schema. The property names only add detail to the report.
+  }
+  return names
 }

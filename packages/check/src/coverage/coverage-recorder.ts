@@ -1,7 +1,7 @@
 import type { Method } from '@instar/simulator-runtime'
 import { pathOf, type ByteKey } from '@instar/simulator-runtime/internal'
-import { propertyNamesOf } from '../arguments/arguments-of.js'
 import { isList, isPlainObject, partsOf } from '../arguments/parts.js'
+import { propertyNamesOf } from '../arguments/pools.js'
 import { type Call, nameOf, sameAnswer } from '../reference/calls.js'
 import { valueOf, type Entries } from '../reference/memory-state.js'
 import { isError, needsPeer, type Answer } from '../reference/reference-object.js'

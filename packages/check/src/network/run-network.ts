@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { CallError, dependsOnCode, messageOf, type CallErrorCode } from '@instar/core'
 import type { Contract, StubOf } from '@instar/simulator-runtime'
-import { seededRandom, createStub } from '@instar/simulator-runtime/internal'
+import { areSameContracts, createStub, revisionsOf, seededRandom } from '@instar/simulator-runtime/internal'
 import {
   createTestNetwork,
   type NodeCall,
@@ -11,14 +11,13 @@ import {
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import type { Coverage } from '../coverage/gaps.js'
 import { Flawed, type Flaw } from '../flaw.js'
-import { explained } from '../history/apply-life-event.js'
-import { eventWords } from '../history/steps.js'
+import { explained } from '../history/checked-object.js'
+import { eventWords, Life, type LifeEvent } from '../history/steps.js'
 import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
 import { show } from '../plain-values.js'
 import { pick } from '../random.js'
 import { nameOf } from '../reference/calls.js'
-import type { Lineage } from '../versions.js'
-import { CheckedNode } from './checked-node.js'
+import { contractOf, reverseOf, type Lineage, type Versions } from '../versions.js'
 import { introduce, type NetworkEvent, type NetworkStep, type Scenario } from './scenario.js'
 import { restCaller, storyOf, type StoryLine } from './story.js'
 
@@ -364,4 +363,64 @@ class Runner {
 /** Whether an error shows a mistake in the code, whatever the faults of the network. */
 function isBug(code: CallErrorCode): boolean {
   return code === 'TooManyHops' || (dependsOnCode(code) && code !== 'Disallowed')
+}
+
+/** What the check knows about one node of its network. */
+class CheckedNode {
+  readonly life: Life
+  isUp = true
+  isConnected = true
+  /** When the node stopped running each version. */
+  readonly #leftMs = new Map<number, number>()
+  readonly #found = new Map<Contract, readonly number[]>()
+
+  /** @param known the version of some contracts. Other contracts are recognized by their methods, because each bundle has its own copies. */
+  constructor(
+    readonly name: string,
+    readonly versions: Versions,
+    start: number,
+    readonly known: ReadonlyMap<Contract, number> = new Map()
+  ) {
+    this.life = new Life({ versions }, start)
+  }
+
+  /** Returns the newest served version that has a contract. */
+  versionFor(contract: Contract): number | undefined {
+    return this.versionsWith(contract).findLast(version => this.life.serves(version))
+  }
+
+  versionsWith(contract: Contract): readonly number[] {
+    const found = this.#found.get(contract) ?? this.#search(contract)
+    this.#found.set(contract, found)
+    return found
+  }
+
+  lastRanMs(contract: Contract, nowMs: number): number {
+    const timeOf = (version: number) =>
+      version === this.life.current ? nowMs : (this.#leftMs.get(version) ?? -Infinity)
+    return Math.max(...this.versionsWith(contract).map(timeOf))
+  }
+
+  /** Takes a step that `life` allows. `life` has changed when this method returns its promise. */
+  switch(step: LifeEvent, network: TestNetwork): Promise<void> {
+    const { life } = this
+    const { low, current } = life
+    this.#leftMs.set(current, network.nowMs)
+    life.take(step)
+    return network.change(this.name, async object => {
+      if (life.low > low) await object.retire(life.low - 1)
+      if (step.event === 'introduce') return object.introduce(life.high)
+      if (step.event === 'upgrade') return object.upgrade(life.current)
+      if (step.event === 'commit') return object.commit()
+      return object.rollBack(life.current, reverseOf(this.versions[current - 1]) && 'transform')
+    })
+  }
+
+  #search(contract: Contract): readonly number[] {
+    const revisions = revisionsOf(this.versions)
+    const all = revisions.map((_, i) => i + 1)
+    const exact = this.known.get(contract) ?? all.find(version => contractOf(this, version) === contract)
+    if (exact !== undefined) return all.filter(version => revisions[version - 1] === revisions[exact - 1])
+    return all.filter(version => areSameContracts(contractOf(this, version), contract))
+  }
 }

@@ -5,7 +5,7 @@ import { isErrorOfIgnoredCall } from '@instar/simulator-runtime/internal'
 import { LocalExaminer, type Examiner } from '../examiner.js'
 import type { Specification } from '../specification.js'
 import { lineageOf, type Lineage, type Versions } from '../versions.js'
-import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
+import type { FromWorker, Modules, Reply, Request, WorkerData } from './worker-examiner.js'
 
 /**
  * Restricts this process before it loads the modules of the author. {@link WorkerExaminer} starts this file as the main module of the
