@@ -81,8 +81,7 @@ export function generatorsOf(contract: Contract, given: ArgumentsByMethod): Gene
   for (const [name, method] of Object.entries(contract.methods)) {
     if (method.kind === 'flow') continue
     try {
-      const arbitrary = given[name]?.(fc) ?? derived(method)
-      generators.set(name, arbitrary)
+      generators.set(name, given[name]?.(fc) ?? derived(method))
     } catch (error) {
       if (!(error instanceof NotDerivable)) throw error
       missing.push(`${name} (${error.message})`)

@@ -13,8 +13,7 @@ import type {
   SimulationDefinition,
   StateView,
   Transform,
-  TransformStates,
-  UpgradeDefinition
+  TransformStates
 } from '@instar/simulator-runtime'
 import { areEqual, show } from '../plain-values.js'
 import { MemoryState } from '../reference/memory-state.js'
@@ -27,7 +26,7 @@ type AnyClass = new (...args: never[]) => object
 
 /** Returns the same versions, but with classes that report every call to the recorder. */
 export function observe({ versions, revisions, classes, specifications }: Lineage, recorder: Recorder): Versions {
-  return versions.map((definition, i) => {
+  return versions.map((definition, i): Versions[number] => {
     const revision = revisions[i] ?? i + 1
     if (definition.instar === 'class') return observeClass(definition, i + 1, revision, recorder)
     const all = [...classes.keys()]
@@ -35,7 +34,7 @@ export function observe({ versions, revisions, classes, specifications }: Lineag
     const isSpecified = specifications.has(revision)
     const { future, past, transform, entries, map, reverse } = definition
     const [older, newer] = [definition.from, definition.to.contract]
-    const observed: UpgradeDefinition = {
+    return {
       ...definition,
       to: observeClass(definition.to, i + 1, revision, recorder),
       ...defined({
@@ -48,7 +47,6 @@ export function observe({ versions, revisions, classes, specifications }: Lineag
           past && observeSimulation(past, older, newer, { revision: from, delegate: revision, isSpecified }, recorder)
       })
     }
-    return observed
   }) as unknown as Versions
 }
 

@@ -9,9 +9,9 @@ import {
   type TestNodeInit
 } from '@instar/simulator-runtime/testing'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
-import type { Coverage } from '../coverage/gaps.js'
 import { Flawed, type Flaw } from '../flaw.js'
 import { explained } from '../history/checked-object.js'
+import type { HistoryResult } from '../history/result.js'
 import { eventWords, Life, type LifeEvent } from '../history/steps.js'
 import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
 import { show } from '../plain-values.js'
@@ -29,11 +29,8 @@ export interface NetworkRun {
   readonly directory: string
 }
 
-export interface NetworkResult {
+export interface NetworkResult extends Pick<HistoryResult, 'calls' | 'events' | 'coverage'> {
   readonly failure: (Flaw & { readonly transcript: string }) | undefined
-  readonly calls: number
-  readonly events: number
-  readonly coverage: Coverage
   /** The scenario without the steps after a failure. */
   readonly ran: Scenario
 }
@@ -139,16 +136,11 @@ class Runner {
   #addNode(name: string): TestNodeInit {
     const { lineage, specification, scenario } = this.#run
     const other = specification.others?.[name]
-    const known = [...lineage.specifications].flatMap(
-      ([version, { from, to }]) =>
-        [
-          [from, version - 1],
-          [to, version]
-        ] as const
-    )
+    const known = new Map<Contract, number>()
+    for (const [version, { from, to }] of lineage.specifications) known.set(from, version - 1).set(to, version)
     const node = other
       ? new CheckedNode(name, other, 1)
-      : new CheckedNode(name, lineage.versions, scenario.start, new Map(known))
+      : new CheckedNode(name, lineage.versions, scenario.start, known)
     this.#nodes.set(name, node)
     return {
       versions: node.versions,

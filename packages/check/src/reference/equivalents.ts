@@ -20,9 +20,7 @@ export async function equivalentOf(
 ): Promise<readonly Executed[] | undefined> {
   if (areEqual(await target.reads(target.object.state), target.value)) return []
   const methods = target.object.contract.methods
-  const same = target.origin.flatMap(({ method, args, result }) =>
-    methods[method]?.kind === 'command' ? [{ method, args, result }] : []
-  )
+  const same = target.origin.filter(({ method }) => methods[method]?.kind === 'command')
   for (const calls of [same, ...[...same, ...samples(target)].map(each => [each])]) {
     const executed = await runAll(target.object, calls, target.moment)
     const last = executed?.at(-1)

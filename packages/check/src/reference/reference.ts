@@ -90,10 +90,8 @@ export class Reference {
   async rewritten(): Promise<readonly Rewritten[]> {
     const found: Rewritten[] = []
     for (const [to, link] of this.#links) {
-      for (const [revision, side] of [
-        [this.#neighbour(to, -1) ?? to, 'old'],
-        [to, 'new']
-      ] as const) {
+      for (const side of ['old', 'new'] as const) {
+        const revision = side === 'old' ? (this.#neighbour(to, -1) ?? to) : to
         const member = this.#members.get(revision)
         if (member === undefined) continue
         const state = await link.write(side, await link.read(side, member.state))
