@@ -1,7 +1,6 @@
 export { createControlClient, type ControlClient } from './control/control-client.js'
 export { toDocsPage } from './docs-page.js'
 export type { ProcessIo } from './io.js'
-export { LocalPeer, type StartOptions } from './local/local-peer.js'
-export { instarPath, runInstar } from './local/run-instar.js'
+export { instarPath, LocalPeer, runInstar, type StartOptions } from './local/local-peer.js'
 export { createProgram } from './program.js'
 export { run, runCaptured, type CapturedRun } from './run.js'

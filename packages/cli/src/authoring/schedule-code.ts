@@ -4,13 +4,6 @@ import { functionsOf, type CodeRef, type Descriptor } from '@instar/core'
 import type { Proposal } from '@instar/signer'
 import { readNamedBundle } from './upload-bundles.js'
 
-/** Whether the bundle of a scheduling function matches the source code. */
-export interface VerifiedFunction extends CodeRef {
-  readonly same: boolean
-  /** The source module. Absent if none of the given modules has the file name of the function. */
-  readonly module?: string
-}
-
 /** Returns the scheduling functions of a version, without duplicates. */
 export function functionsIn({ classes }: Descriptor): readonly CodeRef[] {
   const all = classes.flatMap(({ schedule }) => functionsOf(schedule.strategy))
@@ -38,19 +31,6 @@ export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<
     return ['', `The scheduling function ${code.entry}, as peers run it:`, ...numbered]
   })
   return (await Promise.all(listings)).flat()
-}
-
-/**
- * Rebuilds a scheduling function and compares the result with its bundle. It never runs the code.
- *
- * @param modules absolute paths of candidate sources. The last path with a matching file name is used
- */
-export async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
-  const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
-  const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
-  if (module === undefined) return { ...code, same: false }
-  const built = await buildScheduleBundle(module)
-  return { ...code, module, same: built.bundle === code.bundle }
 }
 
 /**

@@ -7,6 +7,7 @@ import {
   filesOfProgram,
   InstarError,
   type ClassUpgrade,
+  type CodeRef,
   type Descriptor,
   type ProcessFiles
 } from '@instar/core'
@@ -19,7 +20,6 @@ import { readProposal, readTrust } from '../trust/read-trust.js'
 import { changedPaths } from './file-changes.js'
 import { routelessBundle } from './program-folder.js'
 import { programFilesAt, type NamedSource } from './program-images.js'
-import type { VerifiedFunction } from './schedule-code.js'
 import { verifyNamedBundle } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
@@ -240,4 +240,24 @@ function functionLines(each: VerifiedFunction, cwd: string, output: Output): rea
     return [output.style('yellow', `${name}: NOT compared. Add its source file to the modules.`)]
   if (same) return [`${name}: matches ${relative(cwd, module)}.`]
   return [output.style('yellow', `${name}: does NOT match ${relative(cwd, module)}.`)]
+}
+
+/** Whether the bundle of a scheduling function matches the source code. */
+export interface VerifiedFunction extends CodeRef {
+  readonly same: boolean
+  /** The source module. Absent if none of the given modules has the file name of the function. */
+  readonly module?: string
+}
+
+/**
+ * Rebuilds a scheduling function and compares the result with its bundle. It never runs the code.
+ *
+ * @param modules absolute paths of candidate sources. The last path with a matching file name is used
+ */
+export async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
+  const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
+  const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
+  if (module === undefined) return { ...code, same: false }
+  const built = await buildScheduleBundle(module)
+  return { ...code, module, same: built.bundle === code.bundle }
 }

@@ -4,14 +4,21 @@ import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { askToSign } from '../options/confirm.js'
 import { addDryRunOption, type WriteOptions } from '../options/global.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
 import { collect, parseDuration } from '../options/values.js'
 import { resolveForSigning } from '../control/resolve-peer.js'
-import { isRenewed, membersWith, namedAdmittees } from '../signing/admittees.js'
-import { admittanceWords, admitteesTable, issueToFiles, issueToPeers } from '../signing/certificates.js'
+import {
+  admittanceWords,
+  admitteesTable,
+  isRenewed,
+  issueToFiles,
+  issueToPeers,
+  membersWith,
+  namedAdmittees
+} from '../signing/certificates.js'
 import { changeAdmission } from '../signing/sign-and-publish.js'
-import { askToSign } from '../signing/sign-proposal.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrustAfter, readTrust } from '../trust/read-trust.js'
 

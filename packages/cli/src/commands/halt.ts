@@ -8,8 +8,7 @@ import { confirm } from '../options/confirm.js'
 import { keystoreFlags } from '../options/keystore.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
-import { proposeOrder } from '../signing/halt-orders.js'
-import { signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { proposeOrder, signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
 type VersionStatus = PeerStatus['versions'][number]
 

@@ -10,9 +10,8 @@ import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
-import { replayLines } from '../output/replay-text.js'
 import { confirm } from '../options/confirm.js'
-import { approvalText } from '../output/approval-text.js'
+import { approvalText, replayLines } from '../output/status-text.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
   for (const add of [addPeerApprove, addPeerRehearse]) add(peer)

@@ -1,7 +1,6 @@
 import { draftPromotion, type RepairOptions } from '@instar/planner'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { proposeDraft } from '../authoring/build-upgrade.js'
-import { readNetwork } from '../authoring/write-upgrade.js'
+import { proposeDraft, readNetwork } from '../authoring/build-upgrade.js'
 import type { Command } from '../command.js'
 import { addReleaseOptions, addRepairOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { parseChannels, parseVersion } from '../options/values.js'

@@ -3,19 +3,15 @@ import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
 import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
 import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
-import {
-  scheduleCodeOf,
-  functionsIn,
-  readFunctions,
-  verifyFunction,
-  type VerifiedFunction
-} from '../authoring/schedule-code.js'
+import { scheduleCodeOf, functionsIn, readFunctions } from '../authoring/schedule-code.js'
 import {
   findVersion,
-  verifyBundles,
-  verifyPrograms,
   verifiedProgramsText,
-  verifiedText
+  verifiedText,
+  verifyBundles,
+  verifyFunction,
+  verifyPrograms,
+  type VerifiedFunction
 } from '../authoring/verify-bundles.js'
 import { sourceAt, withWorkplace } from '../authoring/program-images.js'
 import type { Command } from '../command.js'

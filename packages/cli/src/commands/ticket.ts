@@ -6,7 +6,7 @@ import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addKeystoreOptions, type KeystoreOptions, keystoreFlags } from '../options/keystore.js'
 import { collect, parseDuration, parseChannel } from '../options/values.js'
-import { localClass } from '../signing/admittees.js'
+import { localClass } from '../signing/certificates.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
 

@@ -3,10 +3,11 @@ import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
 import { unlessAborted, type Timing } from '@instar/core'
 import { readControlAccess, type PeerStatus } from '@instar/node/control'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
-import { instarPath } from './run-instar.js'
 
 export interface StartOptions {
   /** Faults to inject, in the format of `INSTAR_FAULTS`. */
@@ -192,4 +193,33 @@ export class LocalPeer {
 async function writeTiming(dataDirectory: string, timing: Partial<Timing>): Promise<void> {
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
   await writeFile(join(dataDirectory, 'config.json'), `${JSON.stringify({ timing })}\n`, { mode: 0o600 })
+}
+
+/** The `instar` command of this installation. */
+export const instarPath = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
+
+export interface CommandResult {
+  readonly code: number | null
+  readonly out: string
+  readonly err: string
+}
+
+/**
+ * Runs one `instar` command in its own process and waits for it. Does not throw if the command fails: check `code`.
+ *
+ * @param input the text on its standard input
+ */
+export async function runInstar(
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+  input = ''
+): Promise<CommandResult> {
+  const child = spawn(process.execPath, [instarPath, ...args], {
+    env: { ...process.env, ...env },
+    stdio: 'pipe'
+  })
+  // Ignore write errors: a command may exit without reading its input, and its exit code reports any failure.
+  child.stdin.on('error', () => undefined).end(input)
+  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
+  return { code: child.exitCode, out, err }
 }

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError, upgradeWords, type Descriptor } from '@instar/core'
 import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { WriteOptions } from './global.js'
@@ -24,4 +24,48 @@ export async function confirm(
   if (!io.canAsk) throw new InstarError('BadInput', `There is no terminal to ask "${question}": confirm with --yes.`)
   if (/^\s*y(es)?\s*$/i.test(await io.ask(`${question} [y/N] `))) return true
   throw new Refused(refusal)
+}
+
+/**
+ * Asks for confirmation if an upgrade cannot be rolled back. Returns whether the user was asked.
+ *
+ * @throws Refused if the user declines, InstarError BadInput without a terminal
+ */
+export async function askIfIrreversible(
+  { version, classes }: Descriptor,
+  { irreversible }: IrreversibleOptions,
+  io: Pick<Io, 'ask' | 'canAsk'>,
+  act: 'sign' | 'publish'
+): Promise<boolean> {
+  const final = classes.filter(each => each.oldClass !== undefined && each.back === 'none')
+  if (final.length === 0 || irreversible === true) return false
+  const refusal = `Nothing was ${act}ed.`
+  const names = final.map(each => each.newClass).join(', ')
+  const [first] = final
+  const words =
+    first === undefined ? '' : upgradeWords(first, { old: 'the old version', new: `version ${version}` }).back
+  if (!io.canAsk)
+    throw new InstarError(
+      'BadInput',
+      `Version ${version} cannot be rolled back for ${names} (${words}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
+    )
+  await confirm(
+    `Version ${version} cannot be rolled back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
+    {},
+    io,
+    refusal
+  )
+  const again = await io.ask(`Only a later version can repair its faults. Type ${version} to ${act} it: `)
+  if (again.trim() !== String(version)) throw new Refused(refusal)
+  return true
+}
+
+/** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
+export interface IrreversibleOptions {
+  readonly irreversible?: true
+}
+
+/** Asks before a command signs. See {@link confirm}. */
+export function askToSign(options: ConfirmOptions, io: Io): Promise<boolean> {
+  return confirm('Sign this?', options, io, 'Nothing was signed.')
 }

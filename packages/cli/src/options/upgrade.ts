@@ -3,6 +3,7 @@ import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } fro
 import { otherSteps, type NamedSourceVersion, type RepairOptions, type UpgradeTerms } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
+import type { IrreversibleOptions } from './confirm.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
 import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
@@ -234,9 +235,4 @@ function parseSize(text: string): number {
   const [, digits, unit = ''] = /^(\d{1,9})(MiB|GiB|TiB)$/.exec(text) ?? []
   if (digits === undefined) throw new InvalidArgumentError('A size has the form 512MiB, 4GiB or 1TiB.')
   return Number(digits) * (unitBytes[unit] ?? 1)
-}
-
-/** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
-export interface IrreversibleOptions {
-  readonly irreversible?: true
 }

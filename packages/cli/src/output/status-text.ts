@@ -1,17 +1,19 @@
 import {
+  channelOf,
   durationWords,
+  hasService,
   isDirect,
   mainEndpoint,
-  setNewest,
-  sizeWords,
   plural,
+  setNewest,
   shortPeer,
+  sizeWords,
+  stableChannel,
   stateOf,
-  hasService,
+  toOneLine,
   type Phase,
-  type VersionState,
-  channelOf,
-  stableChannel
+  type Replay,
+  type VersionState
 } from '@instar/core'
 import {
   detailOf,
@@ -27,8 +29,6 @@ import {
 } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
-import { replayLines } from './replay-text.js'
-import { approvalText } from './approval-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -418,3 +418,50 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
 }
 
 const failureWords: Partial<Record<string, string>> = { committed: 'failed after its commit', trial: 'failed on trial' }
+
+/**
+ * Shows a version that waits for an approval. Empty for any other version. Each line of the authors' notes begins with a bar, and is too
+ * short to wrap, so that it cannot pose as a line of Instar.
+ */
+export function approvalText({ version, title, approval }: PeerStatus['versions'][number], notesMax = Infinity): Lines {
+  if (approval === undefined) return []
+  const { notes, pause, back, includes, skips, loss, warnings = [] } = approval
+  const lines = notes === '' ? [] : notes.trimEnd().split('\n').flatMap(wrapped)
+  const more = lines.length - notesMax
+  return [
+    `Version ${version} waits for your approval: instar peer approve ${version}`,
+    ...wrapped(title).map((line, i) => `  ${i === 0 ? 'title' : '     '}     | ${line}`),
+    ...lines.slice(0, notesMax).map((line, i) => `  ${i === 0 ? 'notes' : '     '}     | ${line}`),
+    ...(more > 0 ? [`            and more: instar peer approve ${version} --dry-run`] : []),
+    ...(includes === undefined ? [] : [`  includes  ${includes}`]),
+    ...(skips === undefined ? [] : [`  skips     version ${skips.join(', ')}`]),
+    ...(loss === undefined ? [] : [`  LOSS      ${loss}`]),
+    ...warnings.map(each => `  WARNING   ${each}`),
+    `  pause     ${pause}`,
+    `  rollback  ${back}`
+  ]
+}
+
+function wrapped(line: string): string[] {
+  return (toOneLine(line).match(/.{1,66}(?=\s|$)|.{66}/gu) ?? ['']).map(each => each.trim())
+}
+
+const differencesMax = 10
+
+/** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
+export function replayLines(
+  label: string,
+  { reads, sampled = reads, skipped, differences, isAccepted }: Replay
+): string[] {
+  if (skipped !== undefined) return [`${label}nothing was replayed, because ${skipped}`]
+  const found = differences.length === 0 ? 'no difference' : `${plural(differences.length, 'difference')}:`
+  const mark = isAccepted ? ' (caught, and accepted)' : ' (caught)'
+  const lines = differences
+    .slice(0, differencesMax)
+    .map(each => `${each.route} ${each.words}${each.isCaught ? mark : ''}`)
+  if (differences.length > differencesMax) lines.push(`and ${differences.length - differencesMax} more (--json)`)
+  return [
+    `${label}${reads} of ${plural(sampled, 'recent read')} showed ${found}`,
+    ...lines.map(line => ' '.repeat(label.length) + line)
+  ]
+}

@@ -8,28 +8,29 @@ import {
   durationWords,
   errorCodeOf,
   InstarError,
+  namePeers,
   partsOf,
+  plural,
   shortPeer,
   toClause,
+  unlessCode,
   type Descriptor
 } from '@instar/core'
-import type { DocumentVerdict, Submission, PeerStatus } from '@instar/node/control'
+import type { DocumentVerdict, NeighbourHeads, PeerStatus, Submission } from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
 import type { FinishedProposals, Proposal, TrustState } from '@instar/signer'
-import { askIfIrreversible } from '../authoring/rollback.js'
 import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { Refused, SignaturesNeeded } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
+import { askIfIrreversible, type IrreversibleOptions } from '../options/confirm.js'
 import { type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
-import type { IrreversibleOptions } from '../options/upgrade.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
-import { isNeighbourUpToDate, reportReach } from './reach.js'
 import type { VisitOptions } from './visit-network.js'
 
 export interface PublishOptions
@@ -112,7 +113,7 @@ async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): P
     for (;;) {
       const holders = (await client.catchUp()).filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer)
       if ((await client.wholeStatus()).peers.some(each => each.admitted && holders.includes(each.peer))) return
-      await pause(250)
+      await pause(lookEveryMs)
     }
   }).catch((thrown: unknown) => {
     if (errorCodeOf(thrown) !== 'Timeout') throw thrown
@@ -376,4 +377,72 @@ function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerStatus) =
     if (errorCodeOf(thrown) !== 'Timeout') throw thrown
     return false
   })
+}
+
+const lookEveryMs = 250
+
+/** Waits up to `waitMs` until all neighbours have the documents of `state`. Then names the members that have not confirmed them. */
+export async function reportReach(
+  proposals: readonly Proposal[],
+  state: TrustState,
+  waitMs: number,
+  options: PeerOptions,
+  io: Io
+): Promise<void> {
+  // Absent members are normal, so they cause no wait and no failure.
+  const neighbours = await pollNeighbours(state, { ...options, timeout: waitMs }, io)
+  const reached = new Set(neighbours.filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer))
+  const { peers } = await withPeer(options, io, client => client.wholeStatus())
+  const others = peers.filter(each => each.admitted && !reached.has(each.peer))
+  const silentMembers = others.filter(each => !each.reachable).map(each => each.peer)
+  const unconfirmedMembers = others.filter(each => each.reachable).map(each => each.peer)
+  const lines = [
+    silentMembers.length > 0 &&
+      `Not reached: ${plural(silentMembers.length, 'silent member')} (${namePeers(silentMembers)}). A member that is stopped or cut off gets it when it is connected again.`,
+    unconfirmedMembers.length > 0 &&
+      `Not confirmed: ${plural(unconfirmedMembers.length, 'live member')} (${namePeers(unconfirmedMembers)}). Other peers pass it on within seconds, unless a member has just been cut off.`,
+    ...(others.length === 0 ? [] : proposals.flatMap(consequencesOf))
+  ].filter(each => each !== false)
+  io.result({ heard: reached.size, connected: neighbours.length, silentMembers, unconfirmedMembers }, () => [
+    neighbours.length === 0
+      ? 'No other peer is connected. Other peers will receive it when they connect.'
+      : `${reached.size} of ${neighbours.length} connected peers have received it.`,
+    ...lines.map(each => io.style('yellow', each))
+  ])
+}
+
+/** Says what a member does until it has a proposal's document. */
+function consequencesOf(proposal: Proposal): string[] {
+  if (proposal.kind === 'admission')
+    return ['Until a member has it, that member still accepts the same peers and tokens as before.']
+  if (proposal.kind !== 'halt') return []
+  return proposal.change.orders.map(({ order, version }) =>
+    order === 'halt'
+      ? `Until a member has it, that member can still install and commit version ${version}. Its operator can run instar halt --local ${version}. To see what each member runs: instar status ${version}`
+      : `Until a member has it, version ${version} stays halted or paused there.`
+  )
+}
+
+/** Returns the last answers of the neighbours, as soon as all are up to date or `--timeout` has passed. */
+async function pollNeighbours(state: TrustState, options: PeerOptions, io: Io): Promise<readonly NeighbourHeads[]> {
+  let neighbours: readonly NeighbourHeads[] = []
+  await withPeer(options, io, async client => {
+    // These neighbours count as unconfirmed if the first round of questions never ends.
+    const { peers } = await client.status()
+    neighbours = peers.filter(each => each.connected).map(({ peer }) => ({ peer }))
+    for (;;) {
+      neighbours = await client.catchUp()
+      if (neighbours.every(each => isNeighbourUpToDate(each, state))) return
+      await pause(lookEveryMs)
+    }
+  }).catch(unlessCode('Timeout'))
+  return neighbours
+}
+
+/** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
+function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
+  const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
+  return Object.entries(newest).every(
+    ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version
+  )
 }

@@ -22,23 +22,22 @@ import {
   stepPlansOf,
   type PeerProgress
 } from '@instar/planner'
-import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
+import { writeBuilt, writePrograms, type BuiltUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
-import { askIfIrreversible } from '../authoring/rollback.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
-import { writeBuilt, writePrograms } from '../authoring/write-upgrade.js'
 import type { ControlClient } from '../control/control-client.js'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { askIfIrreversible, askToSign } from '../options/confirm.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
 import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
-import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
+import { addSignatures, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
 
 /** The options of a release, with its opened keystore. */

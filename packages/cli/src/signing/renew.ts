@@ -3,14 +3,13 @@ import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer
 import { withPeer } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { askToSign } from '../options/confirm.js'
 import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, signersAmong, withKeystore } from '../trust/keystore.js'
 import { withLife } from '../trust/new-token.js'
 import { readTrustState } from '../trust/read-trust.js'
-import { isRenewed, membersWith, type Admittee } from './admittees.js'
-import { admitteesTable, issueToPeers } from './certificates.js'
+import { admitteesTable, isRenewed, issueToPeers, membersWith, type Admittee } from './certificates.js'
 import { readNewestTrust, submitDocuments } from './publish-proposals.js'
 import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'
-import { askToSign } from './sign-proposal.js'
 
 /** The documents that people sign, in the order in which they are renewed. */
 export const renewedRoles = ['root', 'targets', 'halt', 'admission'] as const

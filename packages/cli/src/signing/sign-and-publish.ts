@@ -1,9 +1,12 @@
 import { resolve } from 'node:path'
-import { defined, plural, errorCodeOf } from '@instar/core'
-import type { Keystore, Proposal, ProposeInit, TrustState, AdmissionChange } from '@instar/signer'
+import { defined, errorCodeOf, plural, promotedVersionOf, stepWords } from '@instar/core'
+import { pendingCopiesOf } from '@instar/planner'
+import type { AdmissionChange, HaltInit, Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
+import { askToSign } from '../options/confirm.js'
+import type { PeerOptions } from '../options/global.js'
 import {
   type OfferOptions,
   type SigningOptions,
@@ -13,10 +16,9 @@ import {
   addYesOption
 } from '../options/proposal.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { writeProposal, readTrustAfter } from '../trust/read-trust.js'
-import { publishProposals, readNewestTrust } from './publish-proposals.js'
-import { reportReach } from './reach.js'
-import { addSignatures, askToSign, availableSigners, assertSigned } from './sign-proposal.js'
+import { readAnyTrust, readTrustAfter, writeProposal } from '../trust/read-trust.js'
+import { publishProposals, readNewestTrust, reportReach } from './publish-proposals.js'
+import { addSignatures, availableSigners, assertSigned } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {
   /** Runs when the proposal is in its file, before it is published. */
@@ -150,4 +152,51 @@ export async function changeAdmission(
 export function addAdmissionOptions(command: Command, out: string): Command {
   command.keys('the keystore with an admission key')
   return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), out)
+}
+
+type Order = Omit<HaltInit, 'nowMs'>
+
+/** Proposes a halt or a resume, and says which other versions it concerns. A halt also stops the waiting promotions of its version. */
+export function proposeOrder(given: Order, options: PeerOptions, io: Io): MakeProposal {
+  let all: readonly Order[] | undefined
+  return async init => {
+    const { orderFor, propose } = await import('@instar/signer')
+    all ??= await withPromotions(given, options, io)
+    return propose('halt', { orders: all.map(each => orderFor(init.trusted, { ...each, nowMs: init.nowMs })) }, init)
+  }
+}
+
+async function withPromotions(given: Order, options: PeerOptions, io: Io): Promise<Order[]> {
+  const { version, order, reason } = given
+  const { log, status } = await withPeer(options, io, async client => ({
+    log: (await readAnyTrust(client, io.now())).log,
+    status: await client.wholeStatus()
+  }))
+  const { promotions = [], others = [] } =
+    order === 'halt' && version <= log.length ? pendingCopiesOf(version, { log, status }) : {}
+  const halted =
+    order === 'resume'
+      ? status.trust.halts
+          .map(each => each.version)
+          .filter(each => each <= log.length && promotedVersionOf(log, each) === version)
+      : []
+  for (const note of [
+    ...promotions.map(each => `Version ${each} promotes version ${version}, so this halts it too.`),
+    ...others.map(
+      each =>
+        `Version ${each.version} also has ${stepWords(each.steps)}, and is NOT halted. To stop it too, run instar halt ${each.version}.`
+    ),
+    ...halted.map(
+      each => `Version ${each} promotes version ${version}, and stays halted until you run instar resume ${each}.`
+    )
+  ])
+    io.result({ note }, () => io.style('yellow', `Note: ${note}`))
+  return [
+    given,
+    ...promotions.map(each => ({
+      ...given,
+      version: each,
+      reason: `it promotes version ${version}: ${reason}`.slice(0, 300)
+    }))
+  ]
 }

@@ -5,16 +5,20 @@ import { assertNotBlocked } from '@instar/planner'
 import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
 import { checksOf } from '../authoring/check-record.js'
 import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
-import { askIfIrreversible } from '../authoring/rollback.js'
 import { scheduleCodeOf } from '../authoring/schedule-code.js'
 import { newBundlesOf, verifyNamedBundle } from '../authoring/upload-bundles.js'
 import { withPeer } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { confirm, type ConfirmOptions } from '../options/confirm.js'
+import {
+  askIfIrreversible,
+  askToSign,
+  confirm,
+  type ConfirmOptions,
+  type IrreversibleOptions
+} from '../options/confirm.js'
 import type { WriteOptions, PeerOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
-import type { IrreversibleOptions } from '../options/upgrade.js'
 import { openKeystore, signersAmong } from '../trust/keystore.js'
 import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
 import { missedStarts, readNewestTrust } from './publish-proposals.js'
@@ -124,11 +128,6 @@ export async function availableSigners(
 ): Promise<readonly Signer[]> {
   const { signersOf } = await import('@instar/signer')
   return signersAmong(signersOf(proposal, trusted), keystore)
-}
-
-/** Asks before a command signs. See {@link confirm}. */
-export function askToSign(options: ConfirmOptions, io: Io): Promise<boolean> {
-  return confirm('Sign this?', options, io, 'Nothing was signed.')
 }
 
 /**

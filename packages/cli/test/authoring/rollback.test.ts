@@ -1,7 +1,7 @@
 import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
 import { rollbackModeOf, type ClassChange } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
-import { askIfIrreversible } from '../../src/authoring/rollback.js'
+import { askIfIrreversible } from '../../src/options/confirm.js'
 
 type Change = Pick<ClassChange, 'fields' | 'reverse'>
 
