@@ -133,7 +133,7 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
       )
   }
   for (const name of new Set(admittees.map(each => each.class)))
-    if (name !== noClass) assertClassIsKnown(name, trust.upgrades)
+    if (name !== noClass) assertClassIsKnown(name, trust.log)
   const keys = await admissionKeysOf(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
     throw new SignaturesNeeded(

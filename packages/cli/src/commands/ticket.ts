@@ -76,9 +76,9 @@ async function invite(client: ControlClient, ticket: string, options: Options & 
   const { addresses } = parseTicket(ticket)
   const named = status.peers.filter(({ peer, admitted }) => admitted && addresses.some(each => each.endsWith(peer)))
   const witnesses = [status, ...named].map(({ peer }) => peer)
-  const { network, trusted, upgrades, log } = await readTrust(client, io.now())
+  const { network, trusted, log } = await readTrust(client, io.now())
   const className = options.class ?? localClass(status, [...classesAt(log, log.length).keys()])
-  if (className !== noClass) assertClassIsKnown(className, upgrades)
+  if (className !== noClass) assertClassIsKnown(className, log)
   const { signers, threshold, ledger } = await admissionKeysOf(options, trusted.state, io)
   if (signers.length < threshold)
     throw new SignaturesNeeded(

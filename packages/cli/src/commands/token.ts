@@ -65,7 +65,7 @@ async function create(io: Io, name: string, options: CreateOptions): Promise<voi
     options.expires
   )
   const ticket = await withPeer(options, io, async client => {
-    if (options.class !== undefined) assertClassIsKnown(options.class, (await readTrust(client, io.now())).upgrades)
+    if (options.class !== undefined) assertClassIsKnown(options.class, (await readTrust(client, io.now())).log)
     if (methods !== undefined) await assertMethodsExist(methods, client, options)
     return encodeTicket({ ...parseTicket(await client.ticket()), token: secret })
   })

@@ -19,7 +19,7 @@ import type { Io } from '../io.js'
 import { runInstar } from '../local/local-peer.js'
 import { parseEnvFile, readText } from '../options/env-file.js'
 import { submitDocuments } from '../signing/publish-proposals.js'
-import { addSignatures, availableSigners } from '../signing/sign-proposal.js'
+import { addSignatures } from '../signing/sign-proposal.js'
 import { onlineKeysOf } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
 import { DevPeer, type PeerPlace } from './dev-peer.js'
@@ -315,8 +315,7 @@ class Publisher {
     await writeBuilt(out, built)
     const bundles = join(out, 'bundles')
     await uploadBundles(client, newBundlesOf(built.descriptor, log, bundles), bundles, () => undefined)
-    const signers = await availableSigners(built.proposal, trusted.state, keystore)
-    const signed = await addSignatures(built.proposal, trusted.state, signers, keystore, io)
+    const signed = await addSignatures(built.proposal, trusted.state, keystore, io)
     const finished = await finishProposals(
       [signed],
       trusted.state,

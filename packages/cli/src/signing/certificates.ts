@@ -41,9 +41,11 @@ const atOnce = 16
 export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): Promise<void> {
   for (let from = 0; from < issue.admittees.length; from += atOnce) {
     const signed = await signAll({ ...issue, admittees: issue.admittees.slice(from, from + atOnce) }, io)
-    const answers = signed.map(async ({ bytes }) => withPeer(options, io, client => client.submitCertificate(bytes)))
-    for (const [i, { outcome }] of (await Promise.all(answers)).entries()) {
-      const { admittee, record } = signed[i] as Signed
+    const answers = signed.map(async each => {
+      const { outcome } = await withPeer(options, io, client => client.submitCertificate(each.bytes))
+      return { ...each, outcome }
+    })
+    for (const { admittee, record, outcome } of await Promise.all(answers)) {
       io.result(
         { ...record, outcome },
         () => `Admitted ${admittanceWords(admittee)}, certificate ${record.serial}. ${deliveryWords[outcome]}`
@@ -80,14 +82,8 @@ function assertEnough(path: string, { signed, threshold }: { signed: number; thr
   )
 }
 
-interface Signed {
-  readonly admittee: Admittee
-  readonly bytes: Uint8Array
-  readonly record: Omit<Admittee, 'until'> & { readonly serial: string; readonly expires: string | undefined }
-}
-
-async function signAll({ admittees, keys, network }: Issue, io: Io): Promise<readonly Signed[]> {
-  const signed: Signed[] = []
+async function signAll({ admittees, keys, network }: Issue, io: Io) {
+  const signed = []
   for (const admittee of admittees) {
     const { peer, class: name, groups, lifeMs = Infinity } = admittee
     const init = { network, peer, class: name, groups, nowMs: io.now(), lifeMs }

@@ -66,7 +66,8 @@ export function publishProposals(ready: readonly ReadyProposal[], options: Publi
 async function publish(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
   const { numberOf } = await import('@instar/signer')
   const isDry = options.dryRun === true
-  const [missed] = ready.flatMap(({ proposal }) => missedStarts(proposal, io.now()))
+  const proposals = ready.map(each => each.proposal)
+  const [missed] = proposals.flatMap(proposal => missedStarts(proposal, io.now()))
   if (missed !== undefined && options.late !== true)
     throw new Refused(
       `Nothing was published: ${missed}. Build the release again with a later time, or run instar proposal publish with --late.`
@@ -76,7 +77,7 @@ async function publish(ready: readonly ReadyProposal[], options: PublishOptions,
   if (!isDry) await uploadAll(ready, options, io)
   const finished = await withPeer(options, io, async client => {
     await catchUp(client, io)
-    const finished = await finish(ready, client, options, io)
+    const finished = await finish(proposals, client, options, io)
     if (!isDry) await submitDocuments(client, finished, io)
     return finished
   })
@@ -88,7 +89,7 @@ async function publish(ready: readonly ReadyProposal[], options: PublishOptions,
   }
   if (isDry || options.wait === 0) return finished
   // An update of Instar can restart the local peer, and so can its halt.
-  const attempt = () => follow(ready, finished, options, io)
+  const attempt = () => follow(proposals, finished, options, io)
   await (existsSync(join(dataDirectoryOf(options, io), 'launcher')) ? acrossRestarts(attempt, io) : attempt())
   return finished
 }
@@ -131,13 +132,12 @@ async function catchUp(client: ControlClient, output: Output): Promise<void> {
 }
 
 async function finish(
-  ready: readonly ReadyProposal[],
+  proposals: readonly Proposal[],
   client: ControlClient,
   options: PublishOptions,
   io: Io
 ): Promise<Finished> {
   const { finishProposals } = await import('@instar/signer')
-  const proposals = ready.map(each => each.proposal)
   const trusted = await readTrustState(client)
   const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowUnsigned)
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
@@ -262,17 +262,16 @@ function publishedWords(proposal: Proposal, number: number): { readonly record: 
 }
 
 async function follow(
-  ready: readonly ReadyProposal[],
+  proposals: readonly Proposal[],
   finished: Finished,
   options: PublishOptions,
   io: Io
 ): Promise<void> {
-  const proposals = ready.map(each => each.proposal)
   const upgrade = proposals.find(each => each.kind === 'upgrade')
   if (proposals.some(each => each.kind !== 'upgrade'))
     await reportReach(proposals, finished.state, options.wait, options, io)
   if (upgrade !== undefined) await tellWhoKnows(upgrade.change.descriptor.version, options, io)
-  for (const { proposal } of ready)
+  for (const proposal of proposals)
     if (proposal.kind === 'upgrade') await handOver(proposal.change.descriptor, options, options.wait, io)
   await awaitTimestamp(finished, options, options.wait, io)
 }
@@ -341,17 +340,14 @@ export async function submitDocuments(client: ControlClient, submission: Submiss
   const verdicts = await client.submit(submission)
   for (const verdict of verdicts) output.result(verdict)
   const refused = verdicts.find(isRefusal)
-  if (refused !== undefined) throw new Refused(`The peer refused ${verdictWords(refused)}.`)
+  if (refused === undefined) return
+  const why = [refused.code, refused.detail].filter(part => part !== undefined).join(': ')
+  throw new Refused(`The peer refused ${refused.document}: ${refused.verdict}${why === '' ? '' : ` (${why})`}.`)
 }
 
 /** Whether the peer refused a document. A document that the peer already has does not count as refused. */
 function isRefusal({ verdict, code }: DocumentVerdict): boolean {
   return verdict === 'reject' || (verdict === 'ignore' && code !== 'Known')
-}
-
-function verdictWords({ document, verdict, code, detail }: DocumentVerdict): string {
-  const why = [code, detail].filter(part => part !== undefined).join(': ')
-  return `${document}: ${verdict}${why === '' ? '' : ` (${why})`}`
 }
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
@@ -369,14 +365,12 @@ function watchJoin(options: PeerOptions, io: Io, waitMs: number, isUpgrade: bool
 }
 
 /** Follows the peer's status until it meets a condition. Returns false if the timeout passes, or the peer stops first. */
-function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerStatus) => boolean): Promise<boolean> {
-  return withPeer(options, io, async client => {
+async function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerStatus) => boolean): Promise<boolean> {
+  const wasMet = await withPeer(options, io, async client => {
     for await (const event of client.events()) if (event.type === 'status' && isMet(event.status)) return true
     return false
-  }).catch((thrown: unknown) => {
-    if (errorCodeOf(thrown) !== 'Timeout') throw thrown
-    return false
-  })
+  }).catch(unlessCode('Timeout'))
+  return wasMet ?? false
 }
 
 const lookEveryMs = 250

@@ -107,8 +107,7 @@ async function signAndHandOver(built: BuiltUpgrade, out: string, options: Opened
     }
     return (await readTrust(client, io.now())).trusted.state
   })
-  const signers = await availableSigners(built.proposal, trusted, options.keystore)
-  const proposal = await addSignatures(built.proposal, trusted, signers, options.keystore, io)
+  const proposal = await addSignatures(built.proposal, trusted, options.keystore, io)
   const path = join(out, 'proposal.json')
   await writeProposal(path, proposal)
   const file = join(options.out, 'proposal.json')

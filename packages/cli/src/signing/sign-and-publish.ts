@@ -51,8 +51,12 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
     return
   }
   const path = resolve(io.cwd, options.out)
-  const opened = { ...options, ...defined({ keystore: await maybeOpenKeystore(options, io) }) }
-  const signed = await sign(make, proposal, trusted, opened, io)
+  const keystore = await maybeOpenKeystore(options, io)
+  const opened = { ...options, ...defined({ keystore }) }
+  const maySign = keystore !== undefined && (await availableSigners(proposal, trusted, keystore)).length > 0
+  if (maySign) await askToSign(options, io)
+  else io.line(`No key in ${options.keys} may sign this. If you have one, name its folder with --keys or INSTAR_KEYS.`)
+  const signed = maySign ? await signOnFreeNumber(make, proposal, trusted, keystore, io) : proposal
   await writeProposal(path, signed)
   options.onSaved?.()
   const complete = isComplete(signed, trusted)
@@ -72,22 +76,6 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
 
 const numbersTried = 8
 
-async function sign(
-  make: MakeProposal,
-  proposal: Proposal,
-  trusted: TrustState,
-  options: SignAndPublishOptions,
-  io: Io
-): Promise<Proposal> {
-  const { keys, keystore } = options
-  if (keystore === undefined || (await availableSigners(proposal, trusted, keystore)).length === 0) {
-    io.line(`No key in ${keys} may sign this. If you have one, name its folder with --keys or INSTAR_KEYS.`)
-    return proposal
-  }
-  await askToSign(options, io)
-  return signOnFreeNumber(make, proposal, trusted, keystore, io)
-}
-
 /**
  * Signs a proposal, moving on to the next document number if the keystore has already signed this one. Otherwise an unpublished proposal
  * with the same number could block an urgent halt.
@@ -103,7 +91,7 @@ async function signOnFreeNumber(
   let next = proposal
   for (let tried = 1; ; tried++) {
     try {
-      return await addSignatures(next, trusted, await availableSigners(next, trusted, keystore), keystore, io)
+      return await addSignatures(next, trusted, keystore, io)
     } catch (thrown) {
       if (errorCodeOf(thrown) !== 'ProposalConflict' || tried === numbersTried) throw thrown
       next = await make({ trusted, nowMs: io.now(), number: numberOf(next) + 1 })

@@ -67,13 +67,14 @@ export async function signProposalFile(file: string, options: SignProposalOption
   const isConfirmed =
     proposal.kind === 'upgrade' && (await askIfIrreversible(proposal.change.descriptor, options, io, 'sign'))
   if (!isConfirmed) await askToSign(options, io)
-  const signed = await addSignatures(proposal, trusted, signers, keystore, io)
+  const signed = await addSignatures(proposal, trusted, keystore, io)
   await writeProposal(path, signed)
+  const publish = ['instar proposal publish', ...(options.after ?? []), file, '--keys', options.keys].join(' ')
   const complete = isComplete(signed, trusted)
   const record = { kind: signed.kind, signatures: signed.signatures.length, complete, checks }
   io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
     complete
-      ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publishCommand(file, options)}`]
+      ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publish}`]
       : `Signed. Send ${file} to the next signer.`
   )
   await assertSigned(signed, trusted)
@@ -131,20 +132,20 @@ export async function availableSigners(
 }
 
 /**
- * Signs a proposal with several keys. Each signature is first recorded in the keystore's ledger, so that a key never signs two documents
+ * Signs a proposal with all suitable keys. Each signature is first recorded in the keystore's ledger, so that a key never signs two documents
  * with the same number.
  */
 export async function addSignatures(
   proposal: Proposal,
   trusted: TrustState,
-  signers: readonly Signer[],
   keystore: Keystore,
   io: Io
 ): Promise<Proposal> {
   const { openLedger, signProposal } = await import('@instar/signer')
   const ledger = openLedger(join(keystore.directory, 'ledger'))
   let signed = proposal
-  for (const signer of signers) signed = await signProposal(signed, { trusted, signer, ledger, nowMs: io.now() })
+  for (const signer of await availableSigners(proposal, trusted, keystore))
+    signed = await signProposal(signed, { trusted, signer, ledger, nowMs: io.now() })
   return signed.kind === 'upgrade' ? withDiscarded(signed, ledger) : signed
 }
 
@@ -155,10 +156,6 @@ async function withDiscarded(proposal: Extract<Proposal, { kind: 'upgrade' }>, l
   const own = discardedOf(entries, proposal)
   const others = (proposal.discarded ?? []).filter(({ hash }) => !own.some(each => each.hash === hash))
   return { ...proposal, discarded: [...others, ...own] }
-}
-
-function publishCommand(file: string, { after = [], keys }: SignProposalOptions): string {
-  return ['instar proposal publish', ...after, file, '--keys', keys].join(' ')
 }
 
 export interface DiscardOptions extends PeerOptions, ConfirmOptions {
@@ -234,10 +231,7 @@ function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): re
   for (const { hash, keyId, others = [] } of entries) add(hash, [...others, keyId])
   for (const { hash, keyIds } of read.discarded ?? []) if (keysOf.has(hash)) add(hash, keyIds)
   const own = descriptorHash(read.change.descriptor)
-  if (keysOf.has(own))
-    add(
-      own,
-      read.signatures.map(each => each.keyId)
-    )
+  const signers = read.signatures.map(each => each.keyId)
+  if (keysOf.has(own)) add(own, signers)
   return [...keysOf].map(([hash, keyIds]) => ({ hash, keyIds: [...keyIds].sort() }))
 }

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { resolve, join } from 'node:path'
-import { durationWords, finite, InstarError } from '@instar/core'
+import { durationWords, finite, InstarError, type VersionLog } from '@instar/core'
 import type {
   Keystore,
   OnlineKeys,
@@ -158,11 +158,8 @@ export async function recordCertificate(
 }
 
 /** Refuses a class name that the network does not have, which is usually a typing error. @throws InstarError BadInput */
-export function assertClassIsKnown(
-  className: string,
-  upgrades: readonly { readonly descriptor: { readonly classes: readonly { readonly newClass: string }[] } }[]
-): void {
-  const known = [...new Set(upgrades.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
+export function assertClassIsKnown(className: string, log: VersionLog): void {
+  const known = [...new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   if (known.includes(className)) return
   throw new InstarError('BadInput', `The network has no class ${className}. Its classes are ${known.join(', ')}.`)
 }
