@@ -14,22 +14,24 @@ import {
 import type { Workplace } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
-import type { Io, Output } from '../io.js'
-import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
+import { CheckFailed } from '../exit-code.js'
+import type { Io } from '../io.js'
+import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import { readProposal, readTrust } from '../trust/read-trust.js'
 import { changedPaths } from './file-changes.js'
 import { routelessBundle } from './program-folder.js'
-import { programFilesAt, type NamedSource } from './program-images.js'
+import { programFilesAt, sourceAt, withWorkplace, type NamedSource } from './program-images.js'
+import { functionsIn } from './schedule-code.js'
 import { verifyNamedBundle } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
-export interface NamedVersion {
+interface NamedVersion {
   readonly descriptor: Descriptor
   readonly folderOf: (bundle: string) => string
 }
 
 /** Whether the bundle of a class matches the source code. */
-export interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
+interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly same: boolean
   /** The source module of the class. Absent if none of the given modules belongs to it. */
   readonly module?: string
@@ -37,12 +39,41 @@ export interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'>
   readonly renamed?: string
 }
 
+/** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
+export async function compareSources(
+  named: string,
+  sources: readonly string[],
+  options: PeerOptions,
+  io: Io
+): Promise<void> {
+  const found = await findVersion(named, options, io)
+  const all = await Promise.all(sources.map(source => sourceAt(source, io.cwd)))
+  let entries = all.filter(each => each.kind === 'module').map(each => each.path)
+  const functions: VerifiedFunction[] = []
+  // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
+  for (const code of functionsIn(found.descriptor).toReversed()) {
+    const verified = await verifyFunction(code, entries)
+    functions.unshift(verified)
+    entries = entries.filter(each => each !== verified.module)
+  }
+  const classes = await verifyBundles(found, entries)
+  const folders = all.filter(each => each.kind !== 'module')
+  const programs = await withWorkplace(io, workplace => verifyPrograms(found, folders, workplace))
+  const same = [...classes, ...programs, ...functions].every(each => each.same)
+  const { version } = found.descriptor
+  io.result({ version, same, classes, functions, programs }, () => [
+    ...verifiedText(classes, functions, io),
+    ...verifiedProgramsText(programs, io)
+  ])
+  if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
+}
+
 /**
  * Finds a version by its proposal file or its number. To find it by number, the local peer must be running.
  *
  * @throws InstarError `BadInput` if the proposal is not for an upgrade, or if the version does not exist
  */
-export async function findVersion(named: string, options: PeerOptions, io: Io): Promise<NamedVersion> {
+async function findVersion(named: string, options: PeerOptions, io: Io): Promise<NamedVersion> {
   const number = /^v?([1-9]\d*)$/.exec(named)?.[1]
   if (number === undefined) {
     const path = resolve(io.cwd, named)
@@ -65,7 +96,7 @@ export async function findVersion(named: string, options: PeerOptions, io: Io): 
  * @param modules absolute paths
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if a module belongs to none of the classes
  */
-export async function verifyBundles(
+async function verifyBundles(
   { descriptor }: NamedVersion,
   modules: readonly string[]
 ): Promise<readonly VerifiedClass[]> {
@@ -126,7 +157,7 @@ function compare(
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
-export interface VerifiedProgram extends ProcessFiles {
+interface VerifiedProgram extends ProcessFiles {
   readonly newClass: string
   readonly same: boolean
   /** The folder that matches, or else the most similar one. Absent if no folder was given. */
@@ -141,7 +172,7 @@ export interface VerifiedProgram extends ProcessFiles {
  *
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if folders are given for a version without a program
  */
-export async function verifyPrograms(
+async function verifyPrograms(
   { descriptor, folderOf }: NamedVersion,
   folders: readonly NamedSource[],
   workplace: Workplace
@@ -177,15 +208,23 @@ async function compareFiles(
 }
 
 /** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */
-export function verifiedText(
+function verifiedText(
   classes: readonly VerifiedClass[],
   functions: readonly VerifiedFunction[],
-  cwd: string,
-  output: Output
+  io: Io
 ): readonly string[] {
+  function lineOf(name: string, each: Omit<VerifiedClass, 'newClass'>, uncompared: string): string {
+    const head = `${name}, bundle ${each.bundle.slice(0, 16)}`
+    if (each.module === undefined) return io.style('yellow', `${head}: ${uncompared}`)
+    if (each.same) return `${head}: matches ${relative(io.cwd, each.module)}.`
+    const hint = each.renamed === undefined ? '' : ` The file name counts too, and the bundle has ${each.renamed}.`
+    return io.style('yellow', `${head}: does NOT match ${relative(io.cwd, each.module)}.${hint}`)
+  }
+  const noClass = 'NOT compared, because none of the given modules belongs to this class.'
+  const noFunction = 'NOT compared. Add its source file to the modules.'
   const lines = [
-    ...classes.flatMap(each => classLines(each, cwd, output)),
-    ...functions.flatMap(each => functionLines(each, cwd, output))
+    ...classes.map(each => lineOf(each.newClass, each, noClass)),
+    ...functions.map(each => lineOf(`Scheduling function ${each.entry}`, each, noFunction))
   ]
   return [...classes, ...functions].some(each => !each.same && each.module !== undefined)
     ? [...lines, '', causes]
@@ -195,19 +234,15 @@ export function verifiedText(
 const changedShownMax = 10
 
 /** Says for each platform of a program whether its bundle matches one of the reviewer's folders. */
-export function verifiedProgramsText(
-  programs: readonly VerifiedProgram[],
-  cwd: string,
-  output: Output
-): readonly string[] {
+function verifiedProgramsText(programs: readonly VerifiedProgram[], io: Io): readonly string[] {
   if (programs.length === 0) return []
   const lines = programs.flatMap(({ newClass, process = newClass, platform, bundle, same, folder, changed = [] }) => {
     const name = `Files of ${process} (${platform}), bundle ${bundle.slice(0, 16)}`
-    if (folder === undefined) return output.style('yellow', `${name}: NOT compared. Name their folder too.`)
-    const shown = isAbsolute(folder) ? relative(cwd, folder) : folder
+    if (folder === undefined) return io.style('yellow', `${name}: NOT compared. Name their folder too.`)
+    const shown = isAbsolute(folder) ? relative(io.cwd, folder) : folder
     if (same) return `${name}: match ${shown}.`
     return [
-      output.style('yellow', `${name}: do NOT match ${shown}.`),
+      io.style('yellow', `${name}: do NOT match ${shown}.`),
       ...changed.slice(0, changedShownMax).map(path => `  differs   ${path}`),
       ...(changed.length > changedShownMax ? [`  and ${changed.length - changedShownMax} more`] : [])
     ]
@@ -221,29 +256,8 @@ export function verifiedProgramsText(
 const causes =
   'Common causes: you have another commit of the source, or another release of Instar or of a dependency than the author. To install the releases of the lockfile, run npm ci --ignore-scripts.'
 
-function classLines(each: VerifiedClass, cwd: string, output: Output): readonly string[] {
-  const { newClass, bundle, same, renamed } = each
-  const say = (text: string): string => `${newClass}, bundle ${bundle.slice(0, 16)}: ${text}`
-  const warn = (text: string): string => output.style('yellow', say(text))
-  if (each.module === undefined) return [warn('NOT compared, because none of the given modules belongs to this class.')]
-  const module = relative(cwd, each.module)
-  if (same) return [say(`matches ${module}.`)]
-  if (renamed !== undefined)
-    return [warn(`does NOT match ${module}. The file name counts too, and the bundle has ${renamed}.`)]
-  return [warn(`does NOT match ${module}.`)]
-}
-
-function functionLines(each: VerifiedFunction, cwd: string, output: Output): readonly string[] {
-  const { entry, bundle, same, module } = each
-  const name = `Scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`
-  if (module === undefined)
-    return [output.style('yellow', `${name}: NOT compared. Add its source file to the modules.`)]
-  if (same) return [`${name}: matches ${relative(cwd, module)}.`]
-  return [output.style('yellow', `${name}: does NOT match ${relative(cwd, module)}.`)]
-}
-
 /** Whether the bundle of a scheduling function matches the source code. */
-export interface VerifiedFunction extends CodeRef {
+interface VerifiedFunction extends CodeRef {
   readonly same: boolean
   /** The source module. Absent if none of the given modules has the file name of the function. */
   readonly module?: string
@@ -254,7 +268,7 @@ export interface VerifiedFunction extends CodeRef {
  *
  * @param modules absolute paths of candidate sources. The last path with a matching file name is used
  */
-export async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
+async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
   const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
   const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
   if (module === undefined) return { ...code, same: false }

@@ -3,20 +3,10 @@ import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
 import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
 import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
-import { scheduleCodeOf, functionsIn, readFunctions } from '../authoring/schedule-code.js'
-import {
-  findVersion,
-  verifiedProgramsText,
-  verifiedText,
-  verifyBundles,
-  verifyFunction,
-  verifyPrograms,
-  type VerifiedFunction
-} from '../authoring/verify-bundles.js'
-import { sourceAt, withWorkplace } from '../authoring/program-images.js'
+import { scheduleCodeOf, readFunctions } from '../authoring/schedule-code.js'
+import { compareSources } from '../authoring/verify-bundles.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
@@ -190,33 +180,4 @@ async function maybePlan(
     io.err(`Warning: ${thrown.message}`)
     return undefined
   }
-}
-
-/** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
-async function compareSources(named: string, sources: readonly string[], options: PeerOptions, io: Io): Promise<void> {
-  const found = await findVersion(named, options, io)
-  const all = await Promise.all(sources.map(source => sourceAt(source, io.cwd)))
-  let entries = all.filter(each => each.kind === 'module').map(each => each.path)
-  const functions: VerifiedFunction[] = []
-  // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
-  for (const code of functionsIn(found.descriptor).toReversed()) {
-    const verified = await verifyFunction(code, entries)
-    functions.unshift(verified)
-    entries = entries.filter(each => each !== verified.module)
-  }
-  const classes = await verifyBundles(found, entries)
-  const programs = await withWorkplace(io, workplace =>
-    verifyPrograms(
-      found,
-      all.filter(each => each.kind !== 'module'),
-      workplace
-    )
-  )
-  const same = [...classes, ...programs, ...functions].every(each => each.same)
-  const { version } = found.descriptor
-  io.result({ version, same, classes, functions, programs }, () => [
-    ...verifiedText(classes, functions, io.cwd, io),
-    ...verifiedProgramsText(programs, io.cwd, io)
-  ])
-  if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
 }
