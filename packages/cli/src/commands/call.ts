@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
-import { durationWords, defined, InstarError, shortPeer, noClass, type Json } from '@instar/core'
+import { defined, durationWords, InstarError, maybeParseJson, noClass, shortPeer, type Json } from '@instar/core'
 import { toJsonText, type ContractRequest, type DescribedContract } from '@instar/node/control'
 import type { Client } from '@instar/client'
 import { readInputFile } from '../files.js'
@@ -56,7 +56,8 @@ export function addCall(program: Command): void {
     )
     .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
       if (method === undefined) {
-        await describe(options, io)
+        const contract = await ask(options, io, (client, target) => client.contract(target))
+        io.result(contract, () => contractText(contract, io))
         return
       }
       const answer = await ask(options, io, (client, target) =>
@@ -75,7 +76,7 @@ export function addCall(program: Command): void {
 }
 
 /** Makes a request to the peer, version and class that the options select. */
-function ask<T>(options: Options, io: Io, request: (client: Calls, target: ContractRequest) => Promise<T>): Promise<T> {
+function ask<T>(options: Options, io: Io, request: Request<T>): Promise<T> {
   if (options.ticket !== undefined) return askAsClient(options.ticket, options, io, request)
   return withPeer({ ...options, timeout: options.timeout + graceMs }, io, async client => {
     const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus())
@@ -84,13 +85,9 @@ function ask<T>(options: Options, io: Io, request: (client: Calls, target: Contr
 }
 
 type Calls = Pick<ControlClient, 'call' | 'contract'>
+type Request<T> = (client: Calls, target: ContractRequest) => Promise<T>
 
-async function askAsClient<T>(
-  file: string,
-  options: Options,
-  io: Io,
-  request: (client: Calls, target: ContractRequest) => Promise<T>
-): Promise<T> {
+async function askAsClient<T>(file: string, options: Options, io: Io, request: Request<T>): Promise<T> {
   const ticket = await readTicket(file, io)
   const { connect } = await import('@instar/client')
   const client = await connect({ ticket, timeouts: { connectMs: options.timeout, callMs: options.timeout } })
@@ -145,11 +142,6 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
   throw new InstarError('Unreachable', `${what}. A client knows peers only by their ids: ${known.join(', ')}.`)
 }
 
-async function describe(options: Options, io: Io): Promise<void> {
-  const contract = await ask(options, io, (client, target) => client.contract(target))
-  io.result(contract, () => contractText(contract, io))
-}
-
 const servers = {
   object: 'the object itself',
   past: 'a past simulation object',
@@ -170,10 +162,7 @@ function contractText({ className, version, role, peer, methods }: DescribedCont
 }
 
 function parseArgument(text: string): Json {
-  try {
-    return JSON.parse(text) as Json
-  } catch {
-    // Pass an argument that is not valid JSON as a string. This saves users from quoting strings twice, for the shell and for JSON.
-    return text
-  }
+  const parsed = maybeParseJson(text) as Json | undefined
+  // Pass an argument that is not valid JSON as a string. This saves users from quoting strings twice, for the shell and for JSON.
+  return parsed === undefined ? text : parsed
 }

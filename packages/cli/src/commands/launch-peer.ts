@@ -5,7 +5,7 @@ import { defined, errorCodeOf, hasService, InstarError } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
 import { assertNotRootIn, instarVersion, readControlAccess, type ControlEvent } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
-import { createControlClient } from '../control/control-client.js'
+import { createControlClient, type ControlClient } from '../control/control-client.js'
 import { interruptedExitCode } from '../exit-code.js'
 import { copyToJournal, maybeReportReady } from '../install/report-to-systemd.js'
 import { passphraseVariable, type Io, type Output } from '../io.js'
@@ -114,23 +114,16 @@ async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<voi
   // Do not wait, because the peer's first events would be missed.
   void maybeReportReady(output)
   setTimeout(limitYoungGeneration, codeCachedAfterMs, () => peer.isDownloading()).unref()
-  await introduce(
-    dataDirectory,
-    defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),
-    output
-  )
+  const client = createControlClient(await readControlAccess(dataDirectory))
+  await introduce(peer, client, dataDirectory, output)
   // The journal gets these warnings from the log.
   for (const warning of usesJournal(output) ? [] : peer.warnings())
     output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
-  await Promise.race([peer.stopped, follow(dataDirectory, output)])
+  await Promise.race([peer.stopped, follow(client, output)])
 }
 
-async function introduce(
-  dataDirectory: string,
-  urls: { http?: string; tcp?: string; metrics?: string },
-  output: Io
-): Promise<void> {
-  const client = createControlClient(await readControlAccess(dataDirectory))
+async function introduce(local: Peer, client: ControlClient, dataDirectory: string, output: Io): Promise<void> {
+  const urls = defined({ http: local.httpUrl(), tcp: local.tcpUrl(), metrics: local.metricsUrl() })
   const [status, ticket] = [await client.status(), await client.ticket()]
   const { peer, name, network, addresses, running } = status
   const shown = { peer, name, network, class: status.class, addresses, running: running.version, ticket }
@@ -155,8 +148,7 @@ async function introduce(
 }
 
 /** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
-async function follow(dataDirectory: string, output: Io): Promise<void> {
-  const client = createControlClient(await readControlAccess(dataDirectory))
+async function follow(client: ControlClient, output: Io): Promise<void> {
   const lineOf = createEventLines(output)
   const printProblems = createProblemPrinter(output)
   const printPeers = createPeerSummary(output)

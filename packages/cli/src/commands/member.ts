@@ -147,13 +147,8 @@ interface Named {
 }
 
 async function parseNames(names: readonly string[], status: PeerStatus, io: Io): Promise<Named> {
-  const isSerial = (name: string): boolean => serialText.test(name)
-  const peers = await resolveForSigning(
-    names.filter(name => !isSerial(name)),
-    status,
-    io
-  )
-  return { serials: [...new Set(names.filter(isSerial))], peers }
+  const { serials = [], peers = [] } = Object.groupBy(names, name => (serialText.test(name) ? 'serials' : 'peers'))
+  return { serials: [...new Set(serials)], peers: await resolveForSigning(peers, status, io) }
 }
 
 function revoked({ serials, peers }: Named, status: PeerStatus, output: Output): AdmissionChange {

@@ -107,10 +107,7 @@ function addPeerRehearse(peer: Command): void {
 const lookEveryMs = 500
 
 async function showProgress(client: ControlClient, rehearsing: Promise<unknown>, output: Output): Promise<void> {
-  const over = rehearsing.then(
-    () => true,
-    () => true
-  )
+  const over = Promise.allSettled([rehearsing]).then(() => true)
   let shown = ''
   while (!(await Promise.race([over, pause(lookEveryMs, false)]))) {
     const { versions } = await client.status()

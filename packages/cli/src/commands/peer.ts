@@ -42,23 +42,17 @@ function addPeerStop(peer: Command): void {
       }, progressEveryMs)
       try {
         await withPeer(options, io, client => client.stop())
-      } catch (thrown) {
-        throw thrown instanceof InstarError && thrown.code === 'Timeout' ? notEnded(options, io, thrown) : thrown
+      } catch (cause) {
+        if (!(cause instanceof InstarError) || cause.code !== 'Timeout') throw cause
+        const directory = dataDirectoryOf(options, io)
+        const message = `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be saving its data.`
+        throw new InstarError('Timeout', message, { detail: { directory }, cause })
       } finally {
         clearInterval(progress)
       }
       io.result({ stopped: true }, () => 'The peer has stopped.')
     })
   command.timeout('2m')
-}
-
-function notEnded(options: PeerOptions, io: Io, cause: InstarError): InstarError {
-  const directory = dataDirectoryOf(options, io)
-  return new InstarError(
-    'Timeout',
-    `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be saving its data.`,
-    { detail: { directory }, cause }
-  )
 }
 
 function addGc(peer: Command): void {

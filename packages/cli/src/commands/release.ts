@@ -108,16 +108,9 @@ function addSources(command: Command): Command {
 
 async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
   const { kind, path } = await sourceAt(first, io.cwd)
-  const [modules, run, name] =
-    kind !== 'module'
-      ? [
-          [first],
-          rest,
-          parse(path)
-            .base.replace(archiveSuffix, '')
-            .replace(/\.(tar|ya?ml)$|@sha256:.*/, '')
-        ]
-      : [[first, ...rest], [], parse(path).name]
-  const program = programSettingsOf(options, run)
-  return { modules, title: options.title ?? name, program }
+  const { name, base } = parse(path)
+  if (kind === 'module')
+    return { modules: [first, ...rest], title: options.title ?? name, program: programSettingsOf(options, []) }
+  const title = options.title ?? base.replace(archiveSuffix, '').replace(/\.(tar|ya?ml)$|@sha256:.*/, '')
+  return { modules: [first], title, program: programSettingsOf(options, rest) }
 }

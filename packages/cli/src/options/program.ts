@@ -9,10 +9,10 @@ import { parseDuration, collect } from './values.js'
 
 type Endpoints = NonNullable<Program['endpoints']>
 
-export interface ProgramOptions extends Pick<
-  ProgramSettings,
-  'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
-> {
+/** The settings whose options have the same name. */
+type SameName = 'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
+
+export interface ProgramOptions extends Pick<ProgramSettings, SameName> {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
   readonly startTimeout?: number
@@ -212,20 +212,4 @@ export async function maybeAdopt(
 }
 
 /** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<
-  Pick<
-    Program,
-    | 'run'
-    | 'migrations'
-    | 'onUpgrade'
-    | 'ready'
-    | 'settled'
-    | 'overlap'
-    | 'config'
-    | 'readyMs'
-    | 'stopMs'
-    | 'afterRestore'
-    | 'volumes'
-    | 'endpoints'
-  >
->
+export type ProgramSettings = Partial<Pick<Program, SameName | 'run' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>>

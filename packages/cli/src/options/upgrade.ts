@@ -151,10 +151,8 @@ function parseSourceVersion(text: string): NamedSourceVersion {
   return { version: parseVersion(text.slice(0, at)), entry: text.slice(at + 1) }
 }
 
-type Words = { -readonly [W in keyof Health]: Health[W] }
-
 /** The parser for each field of a health policy (§15), by the field's name on the command line. */
-const words: Readonly<Record<string, (text: string) => Words>> = {
+const words: Readonly<Record<string, (text: string) => Health>> = {
   wait: text => ({ waitMs: parseDuration(text) }),
   timeout: text => ({ timeoutMs: parseDuration(text) }),
   'on-failure': text => ({ onFailure: oneOf('value of on-failure', ['back', 'hold'])(text) }),
@@ -171,7 +169,7 @@ export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,pr
 /** Parses `off`, or a health policy such as `wait:10s,errors:2%,probe:size/5s/1s/3,on-failure:hold`. @throws InvalidArgumentError */
 export function parseHealth(text: string): Health {
   if (text === 'off') return { off: true }
-  const policy: Words = {}
+  const policy: Health = {}
   for (const part of text.split(',')) {
     const [word = '', ...rest] = part.trim().split(':')
     const parse = words[word]
