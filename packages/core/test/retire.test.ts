@@ -255,3 +255,27 @@ describe('a peer', () => {
     simulation.run(() => peer.isSettledAt(2), 4 * hour)
   })
 })
+
+describe('the list of old versions', () => {
+  function logReadsAt(count: number): number {
+    const [simulation, peer] = onePeer(count, () => ({ compatible: true, retirement: { quietMs: 30 * day } }))
+    simulation.run(() => peer.isCommittedAt(count))
+    let reads = 0
+    const log = new Proxy(peer.state.log, {
+      get(target, key): unknown {
+        reads++
+        return Reflect.get(target, key)
+      }
+    })
+    const state = { ...peer.state, log }
+    // The first call fills the caches of the log.
+    servedOldVersions(state, peer.now)
+    reads = 0
+    expect(servedOldVersions(state, peer.now)).toHaveLength(count - 1)
+    return reads
+  }
+
+  it('reads the log at most four times as often after twice as many releases', () => {
+    expect(logReadsAt(20)).toBeLessThanOrEqual(4 * logReadsAt(10))
+  })
+})

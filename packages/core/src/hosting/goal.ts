@@ -324,8 +324,8 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
       // After a skip, the code of a revert is newer than the data.
-      ...(traitsOf(upgrade).hasOwnRelease &&
-        entryOf(state.log, v).descriptor.reverts &&
+      ...(entryOf(state.log, v).descriptor.reverts &&
+        traitsOf(upgrade).hasOwnRelease &&
         !followsSkip(state, v) && { isRevert: true }),
       ...missingStepsOf(state, v, before.upgrade),
       ...codeOfStep(state.config, upgrade, before.upgrade)

@@ -72,7 +72,8 @@ function readableAfter(log: VersionLog, descriptor: Descriptor, hash: string): D
 /** Returns the entry of a version. The version must be in the log. */
 export function entryOf(log: VersionLog, version: number): VersionEntry {
   const entry = log[version - 1]
-  invariant(entry !== undefined, `version ${version} is not in the log of ${log.length}`)
+  // Loops over the whole log call this function, so it builds the message only for a failure.
+  if (entry === undefined) invariant(false, `version ${version} is not in the log of ${log.length}`)
   return entry
 }
 

@@ -42,7 +42,7 @@ export function retireVersions(turn: Turn): void {
     if (passSkipped(turn, version)) continue
     const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
     state.versions.set(version, progress)
-    const need = needOf(state, version, turn.now)
+    const need = needOf(state, version, turn.now, upgradesOf(state))
     if (need.reason !== undefined) {
       progress.reason = need.reason
       if (need.notAfterMs !== undefined) wakeAtWall(turn, need.notAfterMs)
@@ -95,6 +95,11 @@ export interface Need {
   readonly notAfterMs?: number
 }
 
+interface PathUpgrade {
+  readonly version: number
+  readonly upgrade: ClassUpgrade
+}
+
 interface PeerBehind {
   readonly peer: string
   /** The lowest version that the peer can still run, according to its last announcement. */
@@ -107,9 +112,10 @@ interface PeerBehind {
 export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
   if (state.lineage === undefined) return []
   const needs: Need[] = []
+  const upgrades = upgradesOf(state)
   for (let version = state.lowest; version < floorOf(state); version++) {
     if (isOfOtherChannel(state, version)) continue
-    const need = needOf(state, version, now)
+    const need = needOf(state, version, now, upgrades)
     const entries = [...need.peers].flatMap(peer => state.roster.get(peer) ?? [])
     needs.push({ ...need, peers: entries.map(entry => toPeerBehind(entry)) })
   }
@@ -119,9 +125,10 @@ export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
 function needOf(
   state: PeerState,
   version: number,
-  now: Now
+  now: Now,
+  upgrades: readonly PathUpgrade[]
 ): Omit<Need, 'peers'> & { readonly peers: Sequence<string> } {
-  const next = successor(state, version)
+  const next = upgrades.find(each => each.version > version)?.upgrade
   // Keep serving the version if no later version changes the class. The object answers such calls directly, so retirement would gain
   // nothing.
   if (next === undefined)
@@ -130,7 +137,7 @@ function needOf(
   const behind = peersWhere(state, now, 'behind', version, peer => needsVersion(state, peer, version, next))
   const { usedAtMs, fromMs } = lastUseOf(state, version)
   const quietLeftMs = Math.max(0, fromMs + rule.quietMs - servingMs(state, now))
-  const notAfterMs = dateOf(state, version)
+  const notAfterMs = dateOf(state, version, upgrades)
   const known = {
     version,
     peers: behind,
@@ -209,21 +216,23 @@ function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry)
  * Returns the latest date for retiring a version. Calls to the version pass through the later versions, so the result is the earliest
  * retirement date among all of them.
  */
-function dateOf(state: PeerState, version: number): number | undefined {
+function dateOf(state: PeerState, version: number, upgrades: readonly PathUpgrade[]): number | undefined {
   const dates: number[] = []
-  for (let above = version; above < floorOf(state); above++) {
-    const next = successor(state, above)
-    if (next?.retirement.notAfter !== undefined) dates.push(postponedMs(state, next.version, next.retirement.notAfter))
+  const floor = floorOf(state)
+  for (const next of upgrades) {
+    if (next.version <= version) continue
+    const { notAfter } = next.upgrade.retirement
+    if (notAfter !== undefined) dates.push(postponedMs(state, next.version, notAfter))
+    if (next.version >= floor) break
   }
   return dates.length === 0 ? undefined : Math.min(...dates)
 }
 
-/** Returns the class upgrade that replaced the version, or undefined if no upgrade has replaced it. */
-function successor(state: PeerState, version: number): (ClassUpgrade & { readonly version: number }) | undefined {
-  if (state.lineage === undefined) return undefined
-  for (const v of upgradePathTo(state.log, state.lineage, state.running)) {
-    const upgrade = v <= version ? undefined : upgradeAt(state.log, state.lineage, v)
-    if (upgrade !== undefined) return { ...upgrade, version: v }
-  }
-  return undefined
+/** Returns the class upgrades that have replaced a served version, in ascending order. It reads the whole log, so callers share the result. */
+function upgradesOf({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
+  if (lineage === undefined) return []
+  return upgradePathTo(log, lineage, running).flatMap(version => {
+    const upgrade = version > lowest ? upgradeAt(log, lineage, version) : undefined
+    return upgrade === undefined ? [] : { version, upgrade }
+  })
 }
