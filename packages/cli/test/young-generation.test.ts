@@ -4,12 +4,12 @@ import { expect, test } from 'vitest'
 const module = new URL('../dist/commands/young-generation.js', import.meta.url).href
 
 /** Returns the final size of the young generation, in MiB, in a process whose clock reads `nowMs` after each garbage collection. */
-function sizeAt(nowMs: number, isDownloading = false): number {
+function sizeAt(nowMs: number, isInstalling = false): number {
   const script = `
     import { getHeapSpaceStatistics } from 'node:v8'
     import { limitYoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
-    limitYoungGeneration(() => ${isDownloading})
+    limitYoungGeneration(() => ${isInstalling}, () => {})
     const sizes = []
     const kept = []
     for (let round = 0; round < 2000; round++) {
@@ -34,7 +34,7 @@ test('the young generation grows only while garbage collections are frequent', (
   expect(sizeAt(0)).toBeGreaterThan(8)
 }, 60_000)
 
-test('it also grows during a download, if the collections are very frequent', () => {
+test('it also grows during an installation, if the collections are very frequent', () => {
   expect(sizeAt(0, true)).toBeGreaterThan(8)
 }, 60_000)
 
@@ -66,5 +66,24 @@ function oldGrowthAfterBurst(prepare: string): number {
 test('short-lived objects stay out of the old generation after a burst in which they all survived', () => {
   // Without the limit, V8 moves them there in most runs, but not in all.
   expect([1, 2, 3, 4, 5].some(() => oldGrowthAfterBurst('') > 20)).toBe(true)
-  expect(oldGrowthAfterBurst('limitYoungGeneration(() => false)')).toBeLessThan(10)
+  expect(oldGrowthAfterBurst('limitYoungGeneration(() => false, () => {})')).toBeLessThan(10)
+}, 60_000)
+
+/** Returns the limit on the heap's growth, in percent, in a process whose clock reads `nowMs` after each garbage collection. */
+function heapGrowthAt(nowMs: number): number {
+  return numberFrom(`
+    import { limitYoungGeneration } from '${module}'
+    performance.now = () => ${nowMs}
+    const percents = []
+    limitYoungGeneration(() => false, ({ usual }) => percents.push(usual))
+    while (percents.length < 60) {
+      globalThis.last = Array.from({ length: 100 }, () => new Array(100).fill(0))
+      await new Promise(setImmediate)
+    }
+    process.stdout.write(String(percents.at(-1)))`)
+}
+
+test('the growth of the heap is limited only while the load is light', () => {
+  expect(heapGrowthAt(Infinity)).toBe(20)
+  expect(heapGrowthAt(0)).toBe(0)
 }, 60_000)

@@ -14,3 +14,4 @@ export {
 export { instarVersion } from '@instar/core'
 export { summariseData } from './peer/summarise-data.js'
 export { isOptedIn, maybeExcuseStart, needsLauncher } from './storage/launcher-files.js'
+export { setHeapGrowth } from '@instar/rpc'

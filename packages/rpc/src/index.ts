@@ -30,7 +30,7 @@ export {
 export { ChannelPool } from './caller/channel-pool.js'
 export type { RequestId } from './caller/session.js'
 export { waitAtMost, withTimeout } from './channel/with-timeout.js'
-export { enableBufferCollection, maybeCollectBuffers } from './transport/buffer-garbage.js'
+export { enableBufferCollection, maybeCollectBuffers, setHeapGrowth } from './transport/buffer-garbage.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'
 export { createTransportPair } from './transport/in-memory.js'
 export { Libp2pTransport } from './transport/libp2p-stream.js'

@@ -110,10 +110,11 @@ function usesJournal(io: Io): boolean {
 }
 
 async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
+  const { setHeapGrowth } = await import('@instar/node')
   await peer.start()
   // Do not wait, because the peer's first events would be missed.
   void maybeReportReady(output)
-  setTimeout(limitYoungGeneration, codeCachedAfterMs, () => peer.isDownloading()).unref()
+  setTimeout(limitYoungGeneration, codeCachedAfterMs, () => peer.isInstalling(), setHeapGrowth).unref()
   const client = createControlClient(await readControlAccess(dataDirectory))
   await introduce(peer, client, dataDirectory, output)
   // The journal gets these warnings from the log.

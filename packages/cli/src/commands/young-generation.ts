@@ -6,19 +6,25 @@
 // allocate them in the old generation from then on (pretenuring). Each would keep its finished request in memory until a major collection.
 
 import { PerformanceObserver } from 'node:perf_hooks'
-import { setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 
 /** A process is busy while it has this many garbage collections within this time. */
 const busy = { collections: 50, withinMs: 5000 }
-/** A download alone would reach that number, and gains nothing from more memory. So only the collections of this time count meanwhile. */
-const downloadWithinMs = 500
+/** A release alone would reach that number, and gains nothing from more memory. So only the collections of this time count meanwhile. */
+const installWithinMs = 500
+/** V8 may let the heap reach four times its live size. Dead objects hold native memory too, which `malloc` does not return later. */
+const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
 
 /**
  * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
+ * Limits the garbage in the old generation while the load is light.
  *
  * Call it after the start: V8 refuses cached code that was compiled with other flags.
  */
-export function limitYoungGeneration(isDownloading: () => boolean): void {
+export function limitYoungGeneration(
+  isInstalling: () => boolean,
+  setHeapGrowth: (to: { usual: number }) => void
+): void {
   let timesMs: number[] = []
   let mayGrow = false
   const apply = (): void => setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`)
@@ -26,8 +32,11 @@ export function limitYoungGeneration(isDownloading: () => boolean): void {
   setFlagsFromString('--no-allocation-site-pretenuring')
   new PerformanceObserver(list => {
     timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
-    if (isDownloading()) timesMs = timesMs.filter(each => performance.now() - each < downloadWithinMs)
+    if (isInstalling()) timesMs = timesMs.filter(each => performance.now() - each < installWithinMs)
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
+    // In a large young generation, collections are rare even under full load.
+    const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
+    setHeapGrowth({ usual: isBusy || youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent })
     if (isBusy === mayGrow) return
     mayGrow = isBusy
     apply()

@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, instarVersion, noClass } from '@instar/core'
+import { InstarError, instarVersion, isSwitching, noClass } from '@instar/core'
 import type { RunningListener } from '@instar/gateway'
 import { installedPaths, isHostCommand, endOrphans } from '@instar/host'
 import { findState } from '@instar/driver'
@@ -158,9 +158,10 @@ export class Peer {
     return this.#parts.tcpListener?.url
   }
 
-  /** Whether the peer is downloading a bundle. */
-  isDownloading(): boolean {
-    return this.#parts.exchange.progress().size > 0
+  /** Whether the peer is downloading a bundle or switching to another version. */
+  isInstalling(): boolean {
+    const { exchange, engine } = this.#parts
+    return exchange.progress().size > 0 || [...engine.state.versions.values()].some(({ phase }) => isSwitching(phase))
   }
 
   /** Returns a warning for each removed setting, missing sandbox and public listener, also if the setting comes from an earlier start. */

@@ -23,7 +23,7 @@ const busyAfterBytes = 8 * mebibyte
 const majorAfterBytesMax = 96 * mebibyte
 /** A host has a small heap. With the factor 3, which is V8's own maximum, its major collections would begin before the minor ones. */
 const growthInHeapsMax = 10
-/** V8 decides again after this time without such growth. */
+/** The usual limit applies again after this time without such growth. */
 const quietMs = 1000
 
 let isEnabled = false
@@ -31,6 +31,7 @@ let uncheckedBytes = 0
 /** The lowest size of all buffers since the last collection from here. V8's own collections lower it too. */
 let lowestBytes = Infinity
 let collect: NodeJS.GCFunction | undefined
+const wanted = { buffers: 0, usual: 0 }
 let growthPercent = 0
 let quiet: NodeJS.Timeout | undefined
 
@@ -70,16 +71,18 @@ function findCollector(): NodeJS.GCFunction {
 }
 
 function postponeMajorCollections(heapBytes: number): void {
-  // The flag applies to all threads, and a worker can end before its timer has reset the flag.
-  if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
   // Whole multiples of the heap keep changes of the flag rare.
-  setGrowthPercent(100 * Math.min(growthInHeapsMax, Math.floor(majorAfterBytesMax / heapBytes)))
-  quiet ??= setTimeout(setGrowthPercent, quietMs, 0).unref()
+  setHeapGrowth({ buffers: 100 * Math.min(growthInHeapsMax, Math.floor(majorAfterBytesMax / heapBytes)) })
+  quiet ??= setTimeout(setHeapGrowth, quietMs, { buffers: 0 }).unref()
   quiet.refresh()
 }
 
-/** Sets by how much the heap may grow after the next major collection. With 0, V8 decides. */
-function setGrowthPercent(percent: number): void {
+/** Sets by how many percent the heap may grow after the next major collection. `buffers` overrides `usual`. If both are 0, V8 decides. */
+export function setHeapGrowth(change: Partial<typeof wanted>): void {
+  // The flag applies to all threads, and a worker can end before its timer has reset the flag.
+  if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
+  const { buffers, usual } = Object.assign(wanted, change)
+  const percent = buffers === 0 ? usual : buffers
   if (percent !== growthPercent) setFlagsFromString(`--heap-growing-percent=${percent}`)
   growthPercent = percent
 }

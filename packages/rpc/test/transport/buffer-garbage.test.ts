@@ -62,3 +62,8 @@ test('does not throw in a process that refuses to set flags', () => {
   const refuse = `v8.setFlagsFromString = () => { throw new Error('refused') }; syncBuiltinESMExports()`
   expect(allocate('speed', refuse).hasChangedFlags).toBe(false)
 }, 60_000)
+
+test('overrides the usual growth of the heap during the traffic, and then returns to it', () => {
+  const limit = `import { setHeapGrowth } from '${module}'; setHeapGrowth({ usual: 20 })`
+  expect(allocate('speed', limit).hasChangedFlags).toBe(true)
+}, 60_000)
