@@ -1,7 +1,8 @@
+import { match } from 'node:assert/strict'
+import { cp, readFile, writeFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { store } from '../fixtures/store.js'
-import { importFrom, type Build } from '../other-build.js'
-import { findInTree, memoryMB, ownMemoryMB } from '../processes/usage.js'
+import type { Build } from '../other-build.js'
+import { findInTree, memoryMB, ownMemoryMB, residentMB } from '../processes/usage.js'
 import type { Rest } from './subjects.js'
 
 const patienceMs = 600_000
@@ -26,32 +27,43 @@ export async function measureBesideProgram(build: Build, { restMs, signal }: Res
   }
 }
 
-/** Measures the peer process, without its host, after it has rested and then committed `count` patches at five calls a second. */
-export async function measureAfterReleases(
-  build: Build,
-  count: number,
-  { restMs, signal }: Rest
-): Promise<{ memory: number }> {
-  const fixture = await importFrom<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
-  const network = await build.createLocalNetwork({ classes: [build.fixture('store')] })
+/**
+ * Measures the peer process, without its children, right after the fifth and the last of `count` releases of a program. The peer rests
+ * first, and gets five requests a second throughout. `resident` includes Node's own code, and `anonymous` does not.
+ */
+export async function measureAfterReleases(build: Build, count: number, { restMs, signal }: Rest) {
+  const network = await build.createLocalNetwork({ classes: [build.fixture('bench-program')] })
   let calling: NodeJS.Timeout | undefined
   try {
     const peer = network.addPeer('peer')
-    await peer.start({ timing: { introduceGraceMs: 0 } })
+    await peer.start({ timing: { introduceGraceMs: 0 }, words: ['--allow-programs', '--http', '0'] })
+    await peer.until('serves its program', ({ served }) => served !== undefined)
+    const url = `${peer.httpUrl}/notes/1`
+    const call = async () => match(await (await fetch(url)).text(), /^"x+"$/)
+    const failures: unknown[] = []
+    calling = setInterval(() => void call().catch((thrown: unknown) => failures.push(thrown)), 200)
     await delay(restMs, undefined, { signal })
     // Commands in this process make the releases follow each other closely, so that the peer is never idle.
     process.env['INSTAR_SET_UP_IN_PROCESS'] = '1'
-    const object = (await network.client()).object(fixture.store, peer.id, { version: 1, deadlineMs: patienceMs })
-    const failures: unknown[] = []
-    calling = setInterval(() => void object.write(0, 1).catch((thrown: unknown) => failures.push(thrown)), 200)
-    for (let version = 2; version <= count + 1; version++) {
+    const module = `${network.directory}/program.js`
+    await cp(`${build.clone}/packages/bench/dist/http/program`, `${network.directory}/program`, { recursive: true })
+    await writeFile(module, (await readFile(build.fixture('bench-program'), 'utf8')).replace('../http/', './'))
+    let fifth = residentMB(peer.pid ?? 0)
+    for (let release = 1; release <= count; release++) {
       signal.throwIfAborted()
-      const module = build.fixture(version % 2 === 0 ? 'store-patch' : 'store')
+      await writeFile(`${network.directory}/program/release`, String(release))
       await network.upgrade(peer, { modules: [module], stable: '0s' })
-      await peer.until(`has committed version ${version}`, ({ floor }) => floor === version, patienceMs)
+      await peer.until(`has committed release ${release}`, ({ floor }) => floor === release + 1, patienceMs)
       if (failures.length > 0) throw failures[0]
+      if (release <= 5) fifth = residentMB(peer.pid ?? 0)
     }
-    return { memory: ownMemoryMB(peer.pid ?? 0) }
+    const last = residentMB(peer.pid ?? 0)
+    return {
+      ...last,
+      // The kernel may drop pages of Node's code at any time, which must not count as a saving.
+      'resident growth': (100 * (last.anonymous - fifth.anonymous)) / fifth.resident,
+      'anonymous growth': 100 * (last.anonymous / fifth.anonymous - 1)
+    }
   } finally {
     delete process.env['INSTAR_SET_UP_IN_PROCESS']
     clearInterval(calling)

@@ -52,9 +52,11 @@ export const peerSuite: Suite = {
     // A program's host exits after an idle minute.
     const longRest = { restMs: quick ? 1000 : 70_000, signal }
     const besideProgram = eachBuild('beside a program', build => measureBesideProgram(build, longRest))
-    const releases = quick ? 2 : 30
+    const releases = quick ? 2 : 80
     const afterReleases = eachBuild(`after ${releases} releases`, build => measureAfterReleases(build, releases, rest))
-    for (const subjects of [besideProgram, afterReleases]) await measureGroup('memory', { memory: 'MB' }, 1, subjects)
+    await measureGroup('memory', { memory: 'MB' }, 1, besideProgram)
+    const growthUnits = { resident: 'MB', anonymous: 'MB', 'resident growth': '%', 'anonymous growth': '%' }
+    await measureGroup('memory', growthUnits, 3, afterReleases)
     await measureGroup('command', { cpu: 'ms' }, 5, [
       [baseline, () => measureCommand(['--eval', '0'])],
       ...eachBuild('instar --help', build => measureCommand([build.instarPath, '--help']))

@@ -41,6 +41,17 @@ export function ownMemoryMB(pid: number): number {
   return (kibibytes * 1024) / 1e6
 }
 
+/** Returns the resident memory of one process. Unlike `ownMemoryMB`, it does not change when other processes of Node start. Linux only. */
+export function residentMB(pid: number): { resident: number; anonymous: number } {
+  const field = statusMB(pid)
+  return { resident: field('VmRSS'), anonymous: field('RssAnon') }
+}
+
+function statusMB(pid: number): (field: string) => number {
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8')
+  return field => (Number(new RegExp(`^${field}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0) * 1024) / 1e6
+}
+
 /**
  * Watches the resident memory of a process and its children, and returns a function that ends the watch and gives the peak in MB. The
  * kernel remembers the peak of each process since the last look, so none is missed. The code of Node and the system's libraries counts once. Linux only.
@@ -50,9 +61,7 @@ export function ownMemoryMB(pid: number): number {
 export function watchPeakMemory(pid: number, counts: (commandLine: string) => boolean): () => number {
   const lineOf = (each: number): string => readFileSync(`/proc/${each}/cmdline`, 'utf8')
   const peakOf = (each: number): { all: number; files: number } => {
-    const status = readFileSync(`/proc/${each}/status`, 'utf8')
-    const field = (name: string): number =>
-      (Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0) * 1024) / 1e6
+    const field = statusMB(each)
     return { all: field('VmHWM'), files: field('RssFile') }
   }
   const ownLine = lineOf(pid)
