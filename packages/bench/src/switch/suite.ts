@@ -1,5 +1,6 @@
 import type { Suite } from '../suite.js'
 import { measureClassUpgrades } from './class-upgrades.js'
+import { measureImageMemory } from './image-memory.js'
 import { measureOverlap } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
 import { measureStackPause } from './stack-pause.js'
@@ -13,6 +14,7 @@ export const switchSuite: Suite = {
     const rounds = context.runs ?? (context.quick ? 1 : runsDefault)
     await measureProgramPauses(context, rounds)
     await measureStackPause(context, rounds)
+    await measureImageMemory(context, rounds)
     await measureOverlap(context, rounds)
     await measureClassUpgrades(context, rounds)
   }
