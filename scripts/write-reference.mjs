@@ -24,7 +24,7 @@ const limitSections = {
   'One channel of a caller': ['defaultChannelLimits'],
   HTTP: ['defaultHttpLimits'],
   Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
-  Bundles: ['bundleBytesMax', 'bundleFilesMax', 'manifestBytesMax', 'bundleLimits'],
+  Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
   'Known peers': ['admittedMax', 'strangersMax'],
   Connections: ['connectionLimits', 'pingLimits', 'rollCallLimits'],
   Relays: ['relayLimits', 'relayedPerConnectionMax'],

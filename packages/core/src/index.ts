@@ -32,24 +32,21 @@ export {
 export {
   bundleBytes,
   bundleBytesMax,
+  bundleChunksMax,
   bundleFilesMax,
   bundleId,
   bundlePathLengthMax,
   chunkBytes,
   encodeManifest,
+  imageBytesMax,
+  imageTreePath,
   isBundlePath,
   manifestBytesMax,
   parseManifest,
   type Manifest,
   type ManifestFile
 } from './bundle/manifest.js'
-export {
-  imageEntriesMax,
-  imageTreeBytesMax,
-  imageTreePath,
-  parseImageTree,
-  type ImageEntry
-} from './bundle/image-tree.js'
+export { imageEntriesMax, imageTreeBytesMax, parseImageTree, type ImageEntry } from './bundle/image-tree.js'
 export {
   CallError,
   callErrorCodes,

@@ -3,9 +3,9 @@ import { appendFileSync, linkSync, mkdirSync, readFileSync, writeFileSync } from
 import { dirname, join, posix } from 'node:path'
 import { hashFile, sha256, type ProgramFiles } from '@instar/bundler'
 import {
-  bundleBytesMax,
   defined,
   encodeManifest,
+  imageBytesMax,
   imageTreePath,
   isBundlePath,
   parseImageTree,
@@ -29,8 +29,8 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
   for (const [path, node] of nodes)
     if (node.kind === 'file' && !firstPaths.has(node.content)) firstPaths.set(node.content, path)
   const bytes = [...firstPaths.keys()].reduce((sum, each) => sum + each.bytes, 0)
-  if (bytes > bundleBytesMax)
-    throw new Error(`its files have ${sizeWords(bytes)}, but the limit is ${sizeWords(bundleBytesMax)}`)
+  if (bytes > imageBytesMax)
+    throw new Error(`its files have ${sizeWords(bytes)}, but the limit is ${sizeWords(imageBytesMax)}`)
   const own = ownFilesOf(firstPaths, filesMax)
   const sizes = new Map<string, number>()
   const place = (path: string): string => {

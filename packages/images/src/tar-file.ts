@@ -3,7 +3,7 @@ import { closeSync, createReadStream, fstatSync, openSync, readSync } from 'node
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
-import { bundleBytesMax, imageEntriesMax } from '@instar/core'
+import { imageBytesMax, imageEntriesMax } from '@instar/core'
 import { extract, type Header } from 'tar-stream'
 
 /** An entry of a tar file, with the names in its path. */
@@ -15,7 +15,7 @@ export interface TarEntry {
 
 const blockBytes = 512
 /** An archive can hold several platforms, and layers whose files a later layer deletes. */
-const tarBytesMax = 8 * bundleBytesMax
+const tarBytesMax = 4 * imageBytesMax
 
 /**
  * Yields the entries of a tar file that is plain or compressed with gzip or zstd.

@@ -6,8 +6,6 @@ import { parseBoundedJson } from '../codec/json.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import type { Manifest } from './manifest.js'
 
-/** The path of the tree in the bundle of an image. */
-export const imageTreePath = '.instar-image/tree.json'
 /** The maximum number of files, folders and links in an image. */
 export const imageEntriesMax = 300_000
 /** The size limit of a tree. */

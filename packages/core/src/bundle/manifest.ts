@@ -13,6 +13,12 @@ export const manifestBytesMax = 16 * 1024 * 1024
 export const bundleBytesMax = 2 * 1024 ** 3
 /** The maximum number of files in a bundle. */
 export const bundleFilesMax = 50_000
+/** The size limit for the bundle of an image, which replaces `bundleBytesMax`. */
+export const imageBytesMax = 6 * 1024 ** 3
+/** The maximum number of chunks in any bundle. A message between peers cannot name a higher chunk. */
+export const bundleChunksMax = bundleFilesMax + bundleBytesMax / chunkBytes
+/** The path of the tree in the bundle of an image. */
+export const imageTreePath = '.instar-image/tree.json'
 /** The maximum length of a path in a bundle. */
 export const bundlePathLengthMax = 500
 
@@ -29,9 +35,9 @@ export const manifestSchema = z.strictObject({
     .array(
       z.strictObject({
         path: bundlePath,
-        bytes: z.int().min(0).max(bundleBytesMax),
+        bytes: z.int().min(0).max(imageBytesMax),
         sha256: hexDigest,
-        chunks: z.array(hexDigest).max(Math.ceil(bundleBytesMax / chunkBytes)),
+        chunks: z.array(hexDigest).max(bundleChunksMax),
         executable: z.literal(true).exactOptional()
       })
     )
@@ -81,7 +87,7 @@ function isPlainFile(file: unknown): file is ManifestFile {
   const { path, bytes, sha256, chunks, executable } = file as Record<string, unknown>
   if (Object.keys(file).length !== (executable === true ? 5 : 4)) return false
   if (typeof path !== 'string' || path.length > bundlePathLengthMax || !isDigest(sha256)) return false
-  if (typeof bytes !== 'number' || !Number.isInteger(bytes) || bytes < 0 || bytes > bundleBytesMax) return false
+  if (typeof bytes !== 'number' || !Number.isInteger(bytes) || bytes < 0 || bytes > imageBytesMax) return false
   if (!Array.isArray(chunks) || chunks.length !== Math.ceil(bytes / chunkBytes)) return false
   return chunks.every(each => each === sha256 || isDigest(each))
 }
@@ -115,8 +121,11 @@ function flawOf(manifest: Manifest): string | undefined {
     if (file.chunks.length !== Math.ceil(file.bytes / chunkBytes))
       return `${file.path} has ${file.chunks.length} chunk digests for ${file.bytes} bytes`
   }
-  return bundleBytes(manifest) > bundleBytesMax
-    ? `the files are larger than ${bundleBytesMax} bytes together`
+  const { format, files } = manifest
+  if (files.reduce((sum, file) => sum + file.chunks.length, 0) > bundleChunksMax) return 'there are too many chunks'
+  const bytesMax = format === 2 && files.some(file => file.path === imageTreePath) ? imageBytesMax : bundleBytesMax
+  return bundleBytes(manifest) > bytesMax
+    ? `the files are larger than ${bytesMax} bytes together`
     : (flawOfModules(manifest) ?? flawOfNames(manifest))
 }
 

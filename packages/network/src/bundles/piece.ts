@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
-import { bundleBytesMax, bundleFilesMax, chunkBytes, parseBoundedJson } from '@instar/core'
+import { bundleChunksMax, chunkBytes, parseBoundedJson } from '@instar/core'
 import * as z from 'zod'
 import { bundleLimits } from '../overlay/limits.js'
 import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef, type FileRange } from './bundle-folder.js'
@@ -14,7 +14,6 @@ import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef, type FileRange
 export const runsMax = 2000
 /** The size limit of a request, an offer or the first line of a piece. */
 export const messageBytesMax = 64 * 1024
-const chunksMax = bundleFilesMax + bundleBytesMax / chunkBytes
 const windowLog = 25
 
 export const bundleIdSchema = z.string().regex(/^[0-9a-f]{64}$/)
@@ -24,7 +23,7 @@ export const chunkNumbersSchema = z
   .array(z.tuple([z.int().min(0), z.int().min(1)]))
   .min(1)
   .max(runsMax)
-  .refine(runs => runs.every(run => Math.min(...run) >= 0) && runs.flat().reduce((a, b) => a + b, 0) <= chunksMax)
+  .refine(runs => runs.every(run => Math.min(...run) >= 0) && runs.flat().reduce((a, b) => a + b, 0) <= bundleChunksMax)
   .transform(runs => {
     const numbers: number[] = []
     let next = 0
