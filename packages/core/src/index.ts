@@ -46,7 +46,13 @@ export {
   type Manifest,
   type ManifestFile
 } from './bundle/manifest.js'
-export { imageEntriesMax, imageTreeBytesMax, parseImageTree, type ImageEntry } from './bundle/image-tree.js'
+export {
+  imageEntriesMax,
+  imageEntriesOf,
+  imageTreeBytesMax,
+  parseImageTree,
+  type ImageEntry
+} from './bundle/image-tree.js'
 export {
   CallError,
   callErrorCodes,

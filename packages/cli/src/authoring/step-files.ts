@@ -6,6 +6,7 @@ import type { ProgramFiles } from '@instar/bundler'
 import {
   channelsOfLog,
   entryOf,
+  imageEntriesOf,
   imageTreePath,
   InstarError,
   isStepFile,
@@ -13,7 +14,6 @@ import {
   sha256Hex,
   sortSteps,
   stepsMax,
-  type ImageEntry,
   type ManifestFile,
   type Program,
   type Steps,
@@ -115,7 +115,7 @@ function entriesIn(path: string, { files, image }: Program, bundles: readonly Pr
   return bundles
     .filter(each => Object.values(files).includes(each.bundle))
     .map(bundle =>
-      (image === undefined ? entriesOfFolder(bundle) : entriesOfImage(bundle))
+      (image === undefined ? entriesOfFolder(bundle) : entriesOfImage(bundle, folder))
         .filter(each => (each.isFolder ? `${each.path}/` : each.path).startsWith(folder))
         .map(each => ({ ...each, path: each.path.slice(folder.length) }))
     )
@@ -134,8 +134,10 @@ function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: Prog
   ]
 }
 
-function entriesOfImage({ source }: ProgramFiles): Entry[] {
-  const entries = JSON.parse(readFileSync(join(source, imageTreePath), 'utf8')) as ImageEntry[]
+function entriesOfImage({ source }: ProgramFiles, folder: string): Entry[] {
+  const entries = []
+  for (const each of imageEntriesOf(readFileSync(join(source, imageTreePath))))
+    if (`${each.path}/`.startsWith(folder)) entries.push(each)
   return entries.map(entry => {
     if (entry.kind !== 'file' || (entry.mode & 0o100) === 0)
       return { path: entry.path, isFolder: entry.kind === 'folder' }

@@ -2,9 +2,10 @@
 // bundle of an image holds only ordinary files. One of them, the *tree*, lists all entries of the image, and the peer builds the root from it.
 
 import * as z from 'zod'
-import { parseBoundedJson } from '../codec/json.js'
+import { parseBoundedJson, type Json } from '../codec/json.js'
+import { invariant } from '../errors.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import type { Manifest } from './manifest.js'
+import { bundleBytesMax, type Manifest } from './manifest.js'
 
 /** The maximum number of files, folders and links in an image. */
 export const imageEntriesMax = 300_000
@@ -27,7 +28,7 @@ const entrySchema = z.discriminatedUnion('kind', [
     /** In seconds. Python compares it with its compiled files, and web servers make cache keys from it. */
     mtime: count.max(2 ** 32).optional(),
     /** The file of the bundle that contains the content, with the offset and the length. Default: the whole file at `path`. */
-    packed: z.tuple([path, count, count]).optional()
+    packed: z.tuple([path, count, count.max(bundleBytesMax)]).optional()
   }),
   z.strictObject({ kind: z.literal('symlink'), path, target: path, owner }),
   z.strictObject({ kind: z.literal('hardlink'), path, target: path })
@@ -36,41 +37,64 @@ const entrySchema = z.discriminatedUnion('kind', [
 /** A file, folder or link of an image. Its path has no slash at the start. */
 export type ImageEntry = Readonly<z.infer<typeof entrySchema>>
 
+/** The kind of each entry of an image, by its path. */
+type ImagePaths = ReadonlyMap<string, ImageEntry['kind']>
+
 /**
  * Reads the tree of an image from untrusted bytes. Never throws. Each accepted entry lies in a folder that an earlier entry has listed, so
  * no path leads through a link.
  */
-export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<readonly ImageEntry[]> {
-  const json = parseBoundedJson(bytes, { bytesMax: imageTreeBytesMax, depthMax: 3, itemsMax: 14 * imageEntriesMax })
-  if (json.verdict !== 'accept') return json
-  if (!Array.isArray(json.value) || json.value.length > imageEntriesMax)
-    return reject('NotAManifest', `it is not a list of at most ${imageEntriesMax} entries`)
+export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<ImagePaths> {
+  if (bytes.byteLength > imageTreeBytesMax) return reject('TooLarge', `it has more than ${imageTreeBytesMax} bytes`)
   const sizes = new Map(files.map(each => [each.path, each.bytes]))
-  const entries = new Map<string, ImageEntry>()
-  for (const each of json.value) {
-    const entry = entrySchema.safeParse(each).data
-    if (entry === undefined) return reject('NotAManifest', `its entry number ${entries.size + 1} is not valid`)
-    const flaw = flawOfPath(entry.path, entries) ?? flawOfContent(entry, entries, sizes)
-    if (flaw !== undefined) return reject('NotAManifest', `${JSON.stringify(entry.path.slice(0, 200))} ${flaw}`)
-    entries.set(entry.path, entry)
+  const paths = new Map<string, ImageEntry['kind']>()
+  for (const json of partsOf(bytes)) {
+    if (json.verdict !== 'accept') return json
+    if (!Array.isArray(json.value) || paths.size + json.value.length > imageEntriesMax)
+      return reject('NotAManifest', `it is not a list of at most ${imageEntriesMax} entries`)
+    for (const each of json.value) {
+      const entry = entrySchema.safeParse(each).data
+      if (entry === undefined) return reject('NotAManifest', `its entry number ${paths.size + 1} is not valid`)
+      const flaw = flawOfPath(entry.path, paths) ?? flawOfContent(entry, paths, sizes)
+      if (flaw !== undefined) return reject('NotAManifest', `${JSON.stringify(entry.path.slice(0, 200))} ${flaw}`)
+      paths.set(entry.path, entry.kind)
+    }
   }
-  return accept([...entries.values()])
+  return accept(paths)
 }
 
-function flawOfPath(name: string, earlier: ReadonlyMap<string, ImageEntry>): string | undefined {
+/** Yields the entries of a tree that {@link parseImageTree} has accepted. Keeps only a few of them in memory. */
+export function* imageEntriesOf(bytes: Uint8Array): Generator<ImageEntry> {
+  for (const json of partsOf(bytes)) {
+    invariant(json.verdict === 'accept', 'an accepted tree is JSON')
+    yield* json.value as readonly ImageEntry[]
+  }
+}
+
+/** Parses a tree as several short lists. A valid tree has `},` and `{` around a line break only between two entries. */
+function* partsOf(bytes: Uint8Array): Generator<Verdict<Json>> {
+  const isBetweenEntries = (at: number): boolean => String.fromCharCode(...bytes.subarray(at - 2, at + 2)) === '},\n{'
+  for (let start = 0, end; start >= 0; start = end) {
+    end = bytes.indexOf(0x0a, start + 16 * 1024)
+    while (end >= 0 && !isBetweenEntries(end)) end = bytes.indexOf(0x0a, end + 1)
+    // In this copy, brackets replace the first line break and the last comma.
+    const part = new Uint8Array(bytes.subarray(start, end < 0 ? undefined : end))
+    if (start > 0) part[0] = 0x5b
+    if (end >= 0) part[part.length - 1] = 0x5d
+    yield parseBoundedJson(part, { bytesMax: imageTreeBytesMax, depthMax: 3, itemsMax: 14 * imageEntriesMax })
+  }
+}
+
+function flawOfPath(name: string, earlier: ImagePaths): string | undefined {
   const slash = name.lastIndexOf('/')
   // The file system would store different invalid characters as the same name.
   if (/^\.{0,2}$|\p{Cs}/u.test(name.slice(slash + 1))) return 'is not a name'
   if (earlier.has(name)) return 'occurs twice'
-  return slash < 0 || earlier.get(name.slice(0, slash))?.kind === 'folder' ? undefined : 'lies in no listed folder'
+  return slash < 0 || earlier.get(name.slice(0, slash)) === 'folder' ? undefined : 'lies in no listed folder'
 }
 
-function flawOfContent(
-  entry: ImageEntry,
-  earlier: ReadonlyMap<string, ImageEntry>,
-  sizes: ReadonlyMap<string, number>
-): string | undefined {
-  if (entry.kind === 'hardlink') return earlier.get(entry.target)?.kind === 'file' ? undefined : 'names no listed file'
+function flawOfContent(entry: ImageEntry, earlier: ImagePaths, sizes: ReadonlyMap<string, number>): string | undefined {
+  if (entry.kind === 'hardlink') return earlier.get(entry.target) === 'file' ? undefined : 'names no listed file'
   if (entry.kind === 'symlink') return undefined
   if (entry.kind === 'folder') return (entry.mode & 0o700) === 0o700 ? undefined : 'is closed to its owner'
   if ((entry.mode & 0o600) !== 0o600) return 'is closed to its owner'

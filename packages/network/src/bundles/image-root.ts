@@ -19,6 +19,8 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import {
+  chunkBytes,
+  imageEntriesOf,
   imageTreeBytesMax,
   imageTreePath,
   InstarError,
@@ -30,6 +32,7 @@ import {
 import { removeDirectory } from '@instar/disk'
 import { maybeYield, pathInside, readChunkAt, readRange, type VerifiedFiles } from './bundle-folder.js'
 import { unshareFiles } from './lay-out-files.js'
+import { free } from './piece.js'
 
 type FileEntry = Extract<ImageEntry, { kind: 'file' }>
 
@@ -46,51 +49,54 @@ export function imageRootOf(folder: string): string {
  */
 export async function buildImageRoot(folder: string, manifest: Manifest, verified: VerifiedFiles): Promise<void> {
   const size = manifest.files.find(each => each.path === imageTreePath)?.bytes ?? 0
-  const bytes = await readRange(pathInside(folder, imageTreePath), 0, Math.min(size, imageTreeBytesMax + 1))
-  const tree = parseImageTree(bytes ?? new Uint8Array(), manifest)
+  const bytes =
+    (await readRange(pathInside(folder, imageTreePath), 0, Math.min(size, imageTreeBytesMax + 1))) ?? new Uint8Array()
+  const tree = parseImageTree(bytes, manifest)
   if (tree.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The image's list of files is invalid (${tree.detail}): release it again.`)
-  await fitFiles(folder, manifest, tree.value, verified)
-  const root = imageRootOf(folder)
-  const listed = new Set(tree.value.map(each => `${root}/${each.path}`))
-  await putFolder(root, 0o755, listed)
-  for (const entry of tree.value) {
+  await fitFiles(folder, manifest, imageEntriesOf(bytes), verified)
+  const [root, buffer] = [imageRootOf(folder), Buffer.allocUnsafe(chunkBytes)]
+  const isListed = (path: string): boolean => tree.value.has(path.slice(root.length + 1))
+  await putFolder(root, 0o755, isListed)
+  for (const entry of imageEntriesOf(bytes)) {
     const path = `${root}/${entry.path}`
-    if (entry.kind === 'folder') await putFolder(path, entry.mode, listed)
+    if (entry.kind === 'folder') await putFolder(path, entry.mode, isListed)
     else if (entry.kind === 'symlink') await putSymlink(path, entry.target)
     else if (entry.kind === 'hardlink') await putHardLink(path, join(root, entry.target))
     else if (entry.packed === undefined) await putHardLink(path, pathInside(folder, entry.path))
-    else await putPackedFile(path, entry, entry.packed, folder)
+    else await putPackedFile(path, entry, entry.packed, folder, buffer)
   }
+  free(bytes)
 }
 
 /** Gives the files of the bundle the modes and times of their entries. */
 async function fitFiles(
   folder: string,
   { files }: Manifest,
-  tree: readonly ImageEntry[],
+  tree: Iterable<ImageEntry>,
   verified: VerifiedFiles
 ): Promise<void> {
-  const unfit = new Map<FileEntry, Stats>()
-  const shared = new Set<string>()
+  const shared = new Map<string, FileEntry>()
   for (const entry of tree) {
     if (entry.kind !== 'file' || entry.packed !== undefined) continue
     await maybeYield()
-    const found = lstatSync(pathInside(folder, entry.path))
-    if (!fits(found, entry)) unfit.set(entry, found)
-    if (unfit.has(entry) && found.nlink > 1) shared.add(entry.path)
+    const path = pathInside(folder, entry.path)
+    const found = lstatSync(path)
+    if (fits(found, entry)) continue
+    if (found.nlink > 1) shared.set(entry.path, entry)
+    else setModeAndTime(path, entry, found)
+    // Without this, the next start would read all files again.
+    if (found.nlink === 1 && verified.has(entry.path, found)) verified.add(entry.path, lstatSync(path))
   }
   // Another release may be running with the old mode or time.
   await unshareFiles(
     folder,
     files.filter(each => shared.has(each.path))
   )
-  for (const [entry, found] of unfit) {
+  for (const entry of shared.values()) {
     await maybeYield()
     const path = pathInside(folder, entry.path)
-    setModeAndTime(path, entry, found)
-    // Without this, the next start would read all files again.
-    if (verified.has(entry.path, found) && !shared.has(entry.path)) verified.add(entry.path, lstatSync(path))
+    setModeAndTime(path, entry, lstatSync(path))
   }
 }
 
@@ -115,10 +121,10 @@ async function keepIf(path: string, isCorrect: (found: Stats) => boolean): Promi
   return false
 }
 
-async function putFolder(path: string, mode: number, listed: ReadonlySet<string>): Promise<void> {
+async function putFolder(path: string, mode: number, isListed: (path: string) => boolean): Promise<void> {
   if (!(await keepIf(path, found => found.isDirectory()))) mkdirSync(path)
   chmodSync(path, mode)
-  for (const name of readdirSync(path)) if (!listed.has(`${path}/${name}`)) await removeDirectory(join(path, name))
+  for (const name of readdirSync(path)) if (!isListed(`${path}/${name}`)) await removeDirectory(join(path, name))
 }
 
 async function putSymlink(path: string, target: string): Promise<void> {
@@ -133,9 +139,11 @@ async function putPackedFile(
   path: string,
   entry: FileEntry,
   [pack, offset, bytes]: NonNullable<FileEntry['packed']>,
-  folder: string
+  folder: string,
+  buffer: Buffer
 ): Promise<void> {
-  const content = await readChunkAt(folder, { path: pack, offset, bytes })
+  const into = bytes <= buffer.length ? buffer.subarray(0, bytes) : undefined
+  const content = await readChunkAt(folder, { path: pack, offset, bytes }, into)
   invariant(content !== undefined, `the verified file ${pack} has its whole length`)
   const isSame = (found: Stats) => found.isFile() && found.size === bytes && readFileSync(path).equals(content)
   if (!(await keepIf(path, isSame))) writeFileSync(path, content, { flag: 'wx', mode: 0o600 })

@@ -81,7 +81,10 @@ const spareBytes = 16 * 1024 ** 2
 export async function assertRoom(folder: string, manifest: Manifest): Promise<void> {
   if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
   const { bavail, bsize } = await statfs(dirname(folder))
-  const neededBytes = bundleBytes(manifest) + manifest.files.length * bsize + spareBytes
+  // The root of an image has a copy of each packed file.
+  const files = manifest.files.filter(({ path }) => dirname(path) === dirname(imageTreePath))
+  const neededBytes =
+    bundleBytes(manifest) + bundleBytes({ ...manifest, files }) + manifest.files.length * bsize + spareBytes
   if (bavail * bsize >= neededBytes) return
   const needed = sizeWords(neededBytes)
   throw new InstarError(

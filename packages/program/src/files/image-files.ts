@@ -13,7 +13,7 @@ import {
 } from 'node:fs'
 import { constants, copyFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { imageTreePath, type ImageEntry } from '@instar/core'
+import { imageEntriesOf, imageTreePath, type ImageEntry } from '@instar/core'
 import { fileHelper, noLinks, syncTree } from '@instar/disk'
 import { entriesOf, inside } from './directories.js'
 import type { Owner } from './owners.js'
@@ -39,13 +39,13 @@ const fillingName = '.instar-filling'
 export async function makeOwnedLayer(image: string, layer: string): Promise<void> {
   if (existsSync(layer)) return
   if (fileHelper) return fileHelper.call('makeOwnedLayer', image, layer)
-  const [entries, wanted, next] = [entriesOfImage(image), new Set<string>(), `${layer}.new`]
-  for (const each of entries)
+  const [wanted, next] = [new Set<string>(), `${layer}.new`]
+  for (const each of entriesOfImage(image))
     if (each.kind === 'hardlink' ? wanted.has(each.target) : each.owner !== undefined)
       for (let { path } = each; path !== '.'; path = dirname(path)) wanted.add(path)
   await noLinks.remove(next)
   await noLinks.makeFolder(next)
-  await copyEntries(image, entries, path => (wanted.has(path) ? join(next, path) : undefined))
+  await copyEntries(image, path => (wanted.has(path) ? join(next, path) : undefined))
   await syncTree(next)
   await noLinks.rename(next, layer)
 }
@@ -61,7 +61,7 @@ export async function fillVolume(volume: MountedVolume): Promise<void> {
   if (fills) {
     for (const name of names) if (name.toString() !== fillingName) await noLinks.remove(inside(folder, name))
     if (!isUnfinished) await noLinks.create(mark).then(() => noLinks.sync(folder))
-    await copyEntries(image, entriesOfImage(image), each =>
+    await copyEntries(image, each =>
       `/${each}`.startsWith(`${path}/`) ? join(folder, each.slice(path.length)) : undefined
     )
     await syncTree(folder)
@@ -74,23 +74,18 @@ export async function fillVolume(volume: MountedVolume): Promise<void> {
 
 /** Returns the owner and the mode that a container expects of a volume. The owner is undefined for root. */
 export function accessOf({ image, path, user }: MountedVolume): { owner: Owner | undefined; mode: number } {
-  const found = entriesOfImage(image)
-    .filter(each => each.kind === 'folder')
-    .find(each => `/${each.path}` === path)
-  return { owner: user ?? found?.owner, mode: found?.mode ?? 0o755 }
+  for (const each of entriesOfImage(image))
+    if (each.kind === 'folder' && `/${each.path}` === path) return { owner: user ?? each.owner, mode: each.mode }
+  return { owner: user, mode: 0o755 }
 }
 
 /** The peer has validated this list when it built the root. So no path leads through a link. */
-function entriesOfImage(image: string): ImageEntry[] {
-  return JSON.parse(readFileSync(join(image, '../files', imageTreePath), 'utf8')) as ImageEntry[]
+function entriesOfImage(image: string): Iterable<ImageEntry> {
+  return imageEntriesOf(readFileSync(join(image, '../files', imageTreePath)))
 }
 
-async function copyEntries(
-  image: string,
-  entries: readonly ImageEntry[],
-  placeOf: (path: string) => string | undefined
-): Promise<void> {
-  for (const entry of entries) {
+async function copyEntries(image: string, placeOf: (path: string) => string | undefined): Promise<void> {
+  for (const entry of entriesOfImage(image)) {
     const [to, first] = [placeOf(entry.path), entry.kind === 'hardlink' ? placeOf(entry.target) : undefined]
     if (to === undefined) continue
     if (first !== undefined) linkSync(first, to)
