@@ -116,7 +116,8 @@ function hideLower(folder: Folder, only: string | undefined, layer: number): voi
 export function put(root: Folder, names: readonly string[], node: TreeNode | undefined): void {
   const { entries } = makeFolder(root, names.slice(0, -1), node?.layer ?? 0)
   if (node === undefined) entries.delete(names.at(-1) ?? '')
-  else entries.set(names.at(-1) ?? '', node)
+  // Without the copy, each name would keep its whole path in memory.
+  else entries.set(structuredClone(names.at(-1) ?? ''), node)
 }
 
 /** Returns the folder at a path. As in an overlay file system, it replaces each file or link on the way. */

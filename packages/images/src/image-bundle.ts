@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { appendFileSync, linkSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, linkSync, mkdirSync, readFileSync } from 'node:fs'
 import { dirname, join, posix } from 'node:path'
 import { hashFile, sha256, type ProgramFiles } from '@instar/bundler'
 import {
@@ -14,36 +14,32 @@ import {
   type ImageEntry,
   type Manifest
 } from '@instar/core'
-import { walk, type Content, type Folder } from './file-tree.js'
+import { walk, type Content, type Folder, type TreeNode } from './file-tree.js'
 
 /** With this many files, a manifest stays below both of its limits, even if the paths are long. */
 const ownFilesMax = 30_000
+const reserved = posix.dirname(imageTreePath)
 
 /**
  * Writes the bundle of an image into a new folder. Most files keep their path, so that a peer reuses the unchanged ones, and signers see
  * what has changed. The bundle id depends only on the tree.
  */
 export async function bundleTree(root: Folder, folder: string, filesMax = ownFilesMax): Promise<ProgramFiles> {
-  const nodes = [...walk(root)]
+  const { own, linked } = surveyFiles(root, filesMax)
   const firstPaths = new Map<Content, string>()
-  for (const [path, node] of nodes)
-    if (node.kind === 'file' && !firstPaths.has(node.content)) firstPaths.set(node.content, path)
-  const bytes = [...firstPaths.keys()].reduce((sum, each) => sum + each.bytes, 0)
-  if (bytes > imageBytesMax)
-    throw new Error(`its files have ${sizeWords(bytes)}, but the limit is ${sizeWords(imageBytesMax)}`)
-  const own = ownFilesOf(firstPaths, filesMax)
   const sizes = new Map<string, number>()
   const place = (path: string): string => {
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     return join(folder, path)
   }
   // The peer's user owns the files of a bundle, and must be able to read and delete them. So each owner gets these rights.
-  const entries = nodes.map(([path, node]): ImageEntry => {
+  const store = async (path: string, node: TreeNode): Promise<ImageEntry> => {
     if (node.kind === 'folder') return { kind: 'folder', path, mode: (node.mode & 0o1777) | 0o700, owner: node.owner }
     if (node.kind === 'symlink') return { kind: 'symlink', path, target: node.target, owner: node.owner }
     const { content } = node
     const target = firstPaths.get(content) ?? path
     if (target !== path) return { kind: 'hardlink', path, target }
+    if (linked.has(content)) firstPaths.set(content, path)
     const mode = (content.mode & 0o777) | ((content.mode & 0o111) === 0 ? 0o600 : 0o700)
     const entry = { kind: 'file', path, mode, ...defined({ mtime: content.mtime, owner: content.owner }) } as const
     if (own.has(content)) {
@@ -53,35 +49,54 @@ export async function bundleTree(root: Folder, folder: string, filesMax = ownFil
     }
     const pack = packOf(path)
     const offset = sizes.get(pack) ?? 0
-    appendFileSync(place(pack), readFileSync(content.file))
+    if (offset === 0) appendFileSync(place(pack), '')
+    // This reader reuses one buffer. With a buffer for each file, 64 MB of garbage would pile up.
+    await hashFile(content.file, chunk => appendFileSync(join(folder, pack), chunk), content.bytes)
     sizes.set(pack, offset + content.bytes)
     return { ...entry, packed: [pack, offset, content.bytes] }
-  })
-  const tree = Buffer.from(`[\n${entries.map(each => JSON.stringify(each)).join(',\n')}\n]\n`)
-  writeFileSync(place(imageTreePath), tree)
+  }
+  const tree = place(imageTreePath)
+  let [text, separator] = ['[\n', '']
+  for (const [path, node] of walk(root)) {
+    text += separator + JSON.stringify(await store(path, node))
+    separator = ',\n'
+    if (text.length < 16 * 1024) continue
+    appendFileSync(tree, text)
+    text = ''
+  }
+  appendFileSync(tree, `${text}\n]\n`)
   const manifest: Manifest = { format: 2, files: [] }
   for (const path of [...sizes.keys(), imageTreePath].sort())
     manifest.files.push({ path, ...(await hashFile(join(folder, path))) })
   const manifestBytes = encodeManifest(manifest)
-  for (const parsed of [parseManifest(manifestBytes), parseImageTree(tree, manifest)])
+  for (const parsed of [parseManifest(manifestBytes), parseImageTree(readFileSync(tree), manifest)])
     if (parsed.verdict !== 'accept') throw new Error(`peers would refuse its files (${parsed.detail})`)
   const bundle = sha256(manifestBytes)
   return { bundle, manifest, manifestBytes, source: folder, privatePaths: [], buildFolders: new Map() }
 }
 
-/** Selects the files that the manifest lists under their own path: the largest ones whose names every machine can store. */
-function ownFilesOf(firstPaths: ReadonlyMap<Content, string>, filesMax: number): ReadonlySet<Content> {
-  const reserved = posix.dirname(imageTreePath)
-  // The file system of a Mac takes `xt_dscp.h` and `xt_DSCP.h` for one name.
-  const byName = Map.groupBy(firstPaths, ([, path]) => path.normalize().toLowerCase())
-  const storable = [...byName].flatMap(([name, [first]]) =>
-    first !== undefined && isBundlePath(first[1]) && !name.startsWith(reserved) ? first[0] : []
-  )
-  return new Set(storable.sort((a, b) => b.bytes - a.bytes).slice(0, filesMax))
+/** Finds the files with hard links, and those that keep their own path in the manifest: the largest ones whose names every machine can store. */
+function surveyFiles(root: Folder, filesMax: number): Record<'own' | 'linked', ReadonlySet<Content>> {
+  const [all, linked, names] = [new Set<Content>(), new Set<Content>(), new Set<string>()]
+  const storable: Content[] = []
+  for (const [path, node] of walk(root)) {
+    if (node.kind !== 'file') continue
+    if (all.has(node.content)) linked.add(node.content)
+    if (linked.has(node.content)) continue
+    all.add(node.content)
+    // The file system of a Mac takes `xt_dscp.h` and `xt_DSCP.h` for one name.
+    const name = path.normalize().toLowerCase()
+    if (!names.has(name) && isBundlePath(path) && !name.startsWith(reserved)) storable.push(node.content)
+    names.add(name)
+  }
+  const bytes = [...all].reduce((sum, each) => sum + each.bytes, 0)
+  if (bytes > imageBytesMax)
+    throw new Error(`its files have ${sizeWords(bytes)}, but the limit is ${sizeWords(imageBytesMax)}`)
+  return { own: new Set(storable.sort((a, b) => b.bytes - a.bytes).slice(0, filesMax)), linked }
 }
 
 /** The other files are joined into 256 packs by their folder. So a change renews few packs, and each has a base for its delta. */
 function packOf(path: string): string {
   const number = createHash('sha256').update(posix.dirname(path)).digest('hex').slice(0, 2)
-  return `${posix.dirname(imageTreePath)}/pack-${number}`
+  return `${reserved}/pack-${number}`
 }

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
+import { setFlagsFromString } from 'node:v8'
 import { messageOf, sizeWords } from '@instar/core'
 import { applyLayer, createFolder, type Folder } from './file-tree.js'
 import {
@@ -52,6 +53,8 @@ interface Parts {
  * @param only one platform of an index, such as `linux/arm64`
  */
 export async function readImage(reference: string, workplace: Workplace, only?: string): Promise<Image> {
+  // While a tree grows, V8 would enlarge its young generation to 128 MB, and let garbage reach three times the size of the tree.
+  setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=20')
   const { digest, parts } = await findParts(reference, workplace, only)
   const variants: Variant[] = []
   for (const each of parts) variants.push(await unpack(each, workplace))
