@@ -11,9 +11,17 @@ import {
   writeFileSync
 } from 'node:fs'
 import { join } from 'node:path'
-import { imageTreePath, parseImageTree, type Manifest } from '@instar/core'
+import {
+  imageBytesMax,
+  imageEntriesMax,
+  imageEntriesOf,
+  imageTreePath,
+  parseImageTree,
+  type Manifest
+} from '@instar/core'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it } from 'vitest'
+import { createFolder, put as putNode } from '../../packages/images/src/file-tree.js'
 import { bundleTree } from '../../packages/images/src/image-bundle.js'
 import { readImage } from '../../packages/images/src/read-image.js'
 import { createWorkplace } from '../../packages/images/test/workplace.js'
@@ -152,10 +160,35 @@ it('shares only those files between two images that have the same mode and time 
   expect(lstatSync(join(next, 'same')).ino).toBe(lstatSync(join(old, 'same')).ino)
 })
 
+it('refuses an image of more than 6 GiB before it writes a file', async () => {
+  const root = createFolder()
+  putNode(root, ['a'], { kind: 'file', layer: 0, content: { file: 'missing', bytes: imageBytesMax + 1, mode: 0 } })
+  await expect(bundleTree(root, createWorkplace().newPath())).rejects.toThrow('the limit is 6')
+})
+
 describe('the tree of an image', () => {
   const manifest: Manifest = { format: 2, files: [{ path: 'a', bytes: 1, sha256: '', chunks: [] }] }
   const link = { kind: 'symlink', path: 'link', target: 'a' }
   const file = { kind: 'file', path: 'a', mode: 0o644 }
+
+  const links = (length: number, target = 'a') => Array.from({ length }, (_, i) => ({ ...link, path: `ü${i}`, target }))
+  const inLines = (entries: object[]): string => `[\n${entries.map(each => JSON.stringify(each)).join(',\n')}\n]\n`
+  const verdictOf = (text: string): string => parseImageTree(Buffer.from(text), manifest).verdict
+
+  it('has the same entries wherever its lines break', () => {
+    const entries = links(2000, '},\n{')
+    for (const text of [inLines(entries), JSON.stringify(entries), JSON.stringify(entries, null, '\n')]) {
+      expect(verdictOf(text)).toBe('accept')
+      expect([...imageEntriesOf(Buffer.from(text))]).toEqual(entries)
+    }
+  })
+
+  it('is checked as a whole, although it is parsed in parts', () => {
+    expect(verdictOf(inLines([link, ...links(2000), link]))).toBe('reject')
+    expect(verdictOf(inLines(links(2000)).slice(0, -2))).toBe('reject')
+    expect(verdictOf(inLines(links(imageEntriesMax)))).toBe('accept')
+    expect(verdictOf(inLines(links(imageEntriesMax + 1)))).toBe('reject')
+  }, 60_000)
 
   it.each([
     [[link, { ...file, path: 'link/a', packed: ['a', 0, 1] }], 'lies in no listed folder'],

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { encodeManifest, manifestSchema, parseManifest } from '../../src/bundle/manifest.js'
+import { chunkBytes, encodeManifest, imageTreePath, manifestSchema, parseManifest } from '../../src/bundle/manifest.js'
 import { toCanonicalJson } from '../../src/codec/json.js'
 
 const digest = 'a'.repeat(64)
@@ -21,6 +21,22 @@ it.each([...Object.keys(file), 'executable', 'other'])('judges the field %s of a
       key === 'path' && value === `${digest}\n` ? undefined : manifestSchema.safeParse(JSON.parse(text)).data
     expect(parsed.verdict === 'accept' ? parsed.value : undefined, text).toEqual(expected)
   }
+})
+
+const gibibyte = 1024 ** 3
+
+it.each([
+  ['accept', 'an image of 6 GiB', 2, imageTreePath, 6 * gibibyte, 30_256],
+  ['reject', 'a larger image', 2, imageTreePath, 6 * gibibyte + 1, 0],
+  ['reject', 'an image with more chunks than a request can name', 2, imageTreePath, 6 * gibibyte, 40_000],
+  ['accept', 'a folder of 2 GiB with 50,000 files', 2, 'a', 2 * gibibyte, 49_999],
+  ['reject', 'a larger folder', 2, 'a', 2 * gibibyte + 1, 0],
+  ['reject', 'larger modules, even with a tree', 1, imageTreePath, 2 * gibibyte + 1, 0]
+] as const)('gives the verdict %s for %s', (verdict, _, format, path, total, others) => {
+  const bytes = total - others
+  const large = { ...file, path, bytes, chunks: Array.from({ length: Math.ceil(bytes / chunkBytes) }, () => digest) }
+  const small = Array.from({ length: others }, (__, i) => ({ ...file, path: `b${100_000 + i}` }))
+  expect(parseManifest(encodeManifest({ format, files: [large, ...small] })).verdict).toBe(verdict)
 })
 
 it('encodes each field of a manifest as canonical JSON', () => {
