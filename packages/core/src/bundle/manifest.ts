@@ -35,9 +35,9 @@ export const manifestSchema = z.strictObject({
     .array(
       z.strictObject({
         path: bundlePath,
-        bytes: z.int().min(0).max(imageBytesMax),
+        bytes: z.int().min(0).max(bundleBytesMax),
         sha256: hexDigest,
-        chunks: z.array(hexDigest).max(bundleChunksMax),
+        chunks: z.array(hexDigest).max(Math.ceil(bundleBytesMax / chunkBytes)),
         executable: z.literal(true).exactOptional()
       })
     )
@@ -87,7 +87,7 @@ function isPlainFile(file: unknown): file is ManifestFile {
   const { path, bytes, sha256, chunks, executable } = file as Record<string, unknown>
   if (Object.keys(file).length !== (executable === true ? 5 : 4)) return false
   if (typeof path !== 'string' || path.length > bundlePathLengthMax || !isDigest(sha256)) return false
-  if (typeof bytes !== 'number' || !Number.isInteger(bytes) || bytes < 0 || bytes > imageBytesMax) return false
+  if (typeof bytes !== 'number' || !Number.isInteger(bytes) || bytes < 0 || bytes > bundleBytesMax) return false
   if (!Array.isArray(chunks) || chunks.length !== Math.ceil(bytes / chunkBytes)) return false
   return chunks.every(each => each === sha256 || isDigest(each))
 }

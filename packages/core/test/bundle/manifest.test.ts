@@ -29,14 +29,17 @@ it.each([
   ['accept', 'an image of 6 GiB', 2, imageTreePath, 6 * gibibyte, 30_256],
   ['reject', 'a larger image', 2, imageTreePath, 6 * gibibyte + 1, 0],
   ['reject', 'an image with more chunks than a request can name', 2, imageTreePath, 6 * gibibyte, 40_000],
-  ['accept', 'a folder of 2 GiB with 50,000 files', 2, 'a', 2 * gibibyte, 49_999],
+  ['accept', 'a folder of 2 GiB with 50,000 files', 2, 'a', 2 * gibibyte, 49_996],
   ['reject', 'a larger folder', 2, 'a', 2 * gibibyte + 1, 0],
   ['reject', 'larger modules, even with a tree', 1, imageTreePath, 2 * gibibyte + 1, 0]
 ] as const)('gives the verdict %s for %s', (verdict, _, format, path, total, others) => {
-  const bytes = total - others
-  const large = { ...file, path, bytes, chunks: Array.from({ length: Math.ceil(bytes / chunkBytes) }, () => digest) }
+  const large = [0, 1, 2, 3].map(i => {
+    const bytes = Math.floor((total - others + i) / 4)
+    const chunks = Array.from({ length: Math.ceil(bytes / chunkBytes) }, () => digest)
+    return { ...file, path: i === 0 ? path : `a${i}`, bytes, chunks }
+  })
   const small = Array.from({ length: others }, (__, i) => ({ ...file, path: `b${100_000 + i}` }))
-  expect(parseManifest(encodeManifest({ format, files: [large, ...small] })).verdict).toBe(verdict)
+  expect(parseManifest(encodeManifest({ format, files: [...large, ...small] })).verdict).toBe(verdict)
 })
 
 it('encodes each field of a manifest as canonical JSON', () => {
