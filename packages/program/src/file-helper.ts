@@ -42,7 +42,7 @@ class HelperProcess implements FileHelper {
   }
 
   #start() {
-    const entry = fileURLToPath(new URL('../dist/helper/helper-process.js', import.meta.url))
+    const entry = fileURLToPath(new URL('../dist/bundled/helper-process.js', import.meta.url))
     const child = spawn('env', [...this.#users, process.execPath, entry], {
       ...{ env, detached: true, serialization: 'advanced' },
       stdio: ['ignore', 'ignore', 'ignore', 'ipc', ...hideDescriptors(4)]
