@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { runCaptured } from '../src/run.js'
 
 test.each([
-  ['re', 'release revert resume'],
+  ['re', 'release revert resume restart'],
   ['--data peer me', 'member'],
   ['service token r', 'renew revoke'],
   ['halt 3 --lo', '--local'],

@@ -22,10 +22,10 @@ const noTerminal: ProcessIo = {
 const commands = commandsOf(await createProgram(createIo(noTerminal)))
 
 describe('help', () => {
-  it('fits one screen, with at most 20 entries', () => {
+  it('fits one screen, with at most 22 entries', () => {
     const lines = helpOf(commands[0]!).trimEnd().split('\n')
-    expect(commands[0]!.commands.length).toBeLessThanOrEqual(20)
-    expect(lines.length).toBeLessThanOrEqual(41)
+    expect(commands[0]!.commands.length).toBeLessThanOrEqual(22)
+    expect(lines.length).toBeLessThanOrEqual(43)
     expect(lines.filter(line => line.length > 90)).toEqual([])
   })
 

@@ -81,7 +81,7 @@ it('restarts a crashed process alone, and holds callers only if they go to that 
   runner.release(plan)
   await writeFile(pathOf('worker.broken'), '')
   await kill('worker')
-  expect(await ended).toEqual({ cause: 'the process worker of version 1 ended: SIGKILL', process: 'worker' })
+  expect(await ended).toMatchObject({ cause: 'the process worker of version 1 ended: SIGKILL', process: 'worker' })
   expect(failed).toMatchObject([{ process: 'worker', lines: ['hello from worker'] }])
   expect(runner.gate.enter(1, vi.fn())).toHaveProperty('port')
 

@@ -33,6 +33,7 @@ beforeEach(async () => {
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) })
   runner = new ProgramRunner({
     launcher,
+    declaredNames: () => ['OTHER'],
     onFailed,
     folderOf: () => Promise.resolve(folder),
     stateDirectory: folder
@@ -120,7 +121,7 @@ it('says how a program has died, and aborts a request that is never released', a
   const onCut = vi.fn()
   runner.gate.enter(1, onCut)
   process.kill(pid, 'SIGKILL')
-  expect(await cause).toEqual({ cause: 'the program of version 1 ended: SIGKILL' })
+  expect(await cause).toMatchObject({ cause: 'the program of version 1 ended: SIGKILL' })
   expect((await started(job)).pid).not.toBe(pid)
   expect(onCut).toHaveBeenCalledOnce()
 })

@@ -5,6 +5,9 @@ it("refuses a replicated program before it touches a file, and points to the pro
   const classes = [{ newClass: 'Member', program: { replicated: true } }]
   const log = [{ version: 1, descriptor: { version: 1, supersedes: [], classes } }]
   const state = { log, lineage: { since: 1, className: 'Member' }, running: 1 }
-  const copying = copyPeer({ engine: { state } } as unknown as CopyPeerInit, new AbortController().signal)
+  const copying = copyPeer(
+    { engine: { state }, serviceConfig: { values: {} } } as unknown as CopyPeerInit,
+    new AbortController().signal
+  )
   await expect(copying).rejects.toThrow('etcdctl snapshot save')
 })
