@@ -40,7 +40,7 @@ export async function syncTree(folder: string): Promise<void> {
 }
 
 /** Node has no `syncfs`, so this runs the system's command. Returns false if the command is missing or fails. */
-async function maybeSyncFileSystem(path: string): Promise<boolean> {
+export async function maybeSyncFileSystem(path: string): Promise<boolean> {
   return promisify(execFile)('/bin/sync', ['-f', '--', path]).then(
     () => true,
     () => false

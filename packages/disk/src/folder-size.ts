@@ -5,8 +5,8 @@ import { errorCodeOf } from '@instar/core'
 import { helperFor } from './file-helper.js'
 
 /**
- * Returns the total size of all files in a folder and its subfolders. If files appear or disappear in the meantime, they may or may not be
- * included.
+ * Returns the total size of all files in a folder and its subfolders, without their holes. A file with several names counts once. If files
+ * appear or disappear in the meantime, they may or may not be included.
  */
 export async function sizeOfFolder(path: string): Promise<number> {
   return (await sizeWithin(path, { left: Infinity })) ?? 0
@@ -14,18 +14,20 @@ export async function sizeOfFolder(path: string): Promise<number> {
 
 /**
  * Does the same as {@link sizeOfFolder}. Returns undefined if there are more files than `budget.left`, because counting them would take too
- * long.
+ * long. `seen` collects the files with several names.
  */
-export async function sizeWithin(path: string, budget: { left: number }): Promise<number | undefined> {
+export async function sizeWithin(
+  path: string,
+  budget: { left: number },
+  seen = new Set<number>()
+): Promise<number | undefined> {
   let bytes = 0
   try {
     // Synchronous calls are several times faster, and each batch of names lets other events run.
     for await (const each of await opendir(path, { bufferSize: 256 })) {
       if (--budget.left < 0) return undefined
       const inside = join(path, each.name)
-      const size = each.isDirectory()
-        ? await sizeWithin(inside, budget)
-        : (lstatSync(inside, { throwIfNoEntry: false })?.size ?? 0)
+      const size = each.isDirectory() ? await sizeWithin(inside, budget, seen) : sizeOfFile(inside, seen)
       if (size === undefined) return undefined
       bytes += size
     }
@@ -34,4 +36,11 @@ export async function sizeWithin(path: string, budget: { left: number }): Promis
     if (errorCodeOf(error) !== 'ENOENT') return helperFor(error).call('sizeWithin', path, budget)
   }
   return bytes
+}
+
+function sizeOfFile(path: string, seen: Set<number>): number {
+  const found = lstatSync(path, { throwIfNoEntry: false })
+  if (found === undefined || seen.has(found.ino)) return 0
+  if (found.nlink > 1) seen.add(found.ino)
+  return Math.min(found.size, found.blocks * 512)
 }

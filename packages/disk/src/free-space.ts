@@ -13,18 +13,19 @@ export interface FreeSpaceInit {
   readonly freeSpace?: FreeSpace
 }
 
-const checkEveryMs = 500
+const checkEveryMs = { min: 5, max: 500 }
+/** No task writes faster than this. */
+const bytesPerMsMax = 4_000_000
 const mebibyte = 1024 * 1024
 
 /** Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before the disk is full. */
 export class FreeSpaceWatch {
   readonly #init: FreeSpaceInit
-  readonly #timer: NodeJS.Timeout
+  #timer: NodeJS.Timeout | undefined
 
   constructor(init: FreeSpaceInit) {
     this.#init = init
-    // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
-    this.#timer = setInterval(() => void this.#check().catch(() => undefined), checkEveryMs)
+    this.#timer = setTimeout(() => void this.#check(), checkEveryMs.min)
   }
 
   /** Checks that enough space stays free after a write of this size. @throws InstarError DiskFull */
@@ -36,15 +37,18 @@ export class FreeSpaceWatch {
   }
 
   stop(): void {
-    clearInterval(this.#timer)
+    clearTimeout(this.#timer)
+    this.#timer = undefined
   }
 
   async #check(): Promise<void> {
     const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
-    const free = await freeSpace(folder)
-    if (free >= leaveFreeBytes) return
-    this.stop()
-    this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
+    // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
+    const free = await freeSpace(folder).catch(() => Infinity)
+    if (this.#timer === undefined) return
+    if (free < leaveFreeBytes) return this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
+    const safeMs = Math.min(checkEveryMs.max, checkEveryMs.min + (free - leaveFreeBytes) / bytesPerMsMax)
+    this.#timer = setTimeout(() => void this.#check(), safeMs)
   }
 
   #shortage(why: string): InstarError {

@@ -1,7 +1,7 @@
 export { AppendOnlyFile } from './append-only-file.js'
 export { dataPaths, realPathOf, type DataPaths, bundleFolderOf, bundlesFolderOf } from './data-paths.js'
 export { onDisk, isLocked, toDiskError } from './disk-errors.js'
-export { syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
+export { maybeSyncFileSystem, syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
 export { sizeOfFolder, sizeWithin } from './folder-size.js'
 export { spareBytes, FreeSpaceWatch, type FreeSpace, freeBytes, isDiskFull } from './free-space.js'
 export { isInside } from './is-inside.js'

@@ -18,8 +18,12 @@ export interface Driver extends CallPort {
   switchTo(plan: HostPlan, options?: SwitchOptions): Promise<SwitchResult>
   /** Runs a health probe. Never rejects. */
   probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome>
-  /** Deletes old states, except those whose generation numbers are in `stay`. Returns the rest, or undefined if the service is down. */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined>
+  /**
+   * Deletes old states, except those whose generation numbers are in `stay`. Returns the rest, or undefined if the service is down.
+   *
+   * @param isAsked also deletes the copies that only speed up the next release
+   */
+  keepStates(stay: readonly number[] | 'all', isAsked?: boolean): Promise<readonly OldState[] | undefined>
   /**
    * Runs `work` while no process has the state open. Calls and switches wait meanwhile.
    *

@@ -34,14 +34,16 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
 
 interface CopyPlace {
   readonly scratch: () => ScratchFolder
-  /** Returns the size of the state in bytes. */
-  readonly measure: () => Promise<number>
+  /** Returns further folders whose disks the rehearsal fills. */
+  readonly others?: () => readonly string[]
+  /** Returns the size of the state in bytes. Without it, `run` checks the room. */
+  readonly measure?: () => Promise<number>
   readonly log: Pick<Logger, 'warn'>
 }
 
 /** Gives `run` a temporary folder with room for a copy of the state, and stops it before the disk is full. Never rejects. */
 export async function rehearseOnCopy(
-  { scratch: findScratch, measure, log }: CopyPlace,
+  { scratch: findScratch, others, measure, log }: CopyPlace,
   rehearsal: StateRehearsal,
   run: (folder: string, signal: AbortSignal) => Promise<Omit<StateRehearsalReport, 'elapsedMs'>>
 ): Promise<StateRehearsalResult> {
@@ -49,16 +51,14 @@ export async function rehearseOnCopy(
   const isShort = new AbortController()
   let scratch: ScratchFolder | undefined
   let folder: string | undefined
-  let space: FreeSpaceWatch | undefined
+  const watches: FreeSpaceWatch[] = []
   try {
     scratch = findScratch()
     folder = await scratch.make('copy-')
-    space = new FreeSpaceWatch({
-      folder,
-      leaveFreeBytes: await spareBytes(folder),
-      onShort: error => isShort.abort(error)
-    })
-    await space.assertRoomFor(await measure(), 'a rehearsal on a copy of the state')
+    const onShort = (error: unknown): void => isShort.abort(error)
+    for (const each of [folder, ...(others?.() ?? [])])
+      watches.push(new FreeSpaceWatch({ folder: each, leaveFreeBytes: await spareBytes(each), onShort }))
+    if (measure) await watches[0]?.assertRoomFor(await measure(), 'a rehearsal on a copy of the state')
     const report = await run(folder, AbortSignal.any([rehearsal.signal, isShort.signal]))
     return { ok: true, report: { ...report, elapsedMs: performance.now() - begunMs } }
   } catch (thrown) {
@@ -67,7 +67,7 @@ export async function rehearseOnCopy(
     const cause = error instanceof NotTried ? error.cause : error
     return { ok: false, error: toDriverError(cause, rehearsal.signal), transient: !isVerdict(error, rehearsal.signal) }
   } finally {
-    space?.stop()
+    for (const each of watches) each.stop()
     if (folder !== undefined)
       await scratch
         ?.remove(folder)
