@@ -17,6 +17,7 @@ interface Job {
   readonly program: ProgramPlan
   readonly stateDirectory: string
   readonly copyOf?: string
+  readonly overlays?: ReadonlyMap<string, unknown> | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly folderOf: (bundle: string) => Promise<string>
   readonly signal: AbortSignal
@@ -101,10 +102,11 @@ export class ContainerFiles {
 }
 
 /** Returns the folders that a job may change, by the names of their volumes. */
-function foldersOfJob({ program, stateDirectory, copyOf, volumes }: Job): Map<string, string> {
+function foldersOfJob({ program, stateDirectory, copyOf, volumes, overlays }: Job): Map<string, string> {
   const folders = new Map([['data', dataFolderOf(stateDirectory)]])
   for (const { name, path, copy } of volumes?.mountsOf(program) ?? [])
     if (copyOf === undefined || copy !== undefined) folders.set(name, copy ?? path)
+  for (const name of overlays?.keys() ?? []) folders.delete(name)
   return folders
 }
 

@@ -15,7 +15,6 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import { inheritedEnvironment } from './command-line.js'
 import { databaseServersOf } from './database-watch.js'
 import { Databases, type OwnDatabase } from './databases.js'
-import { sizeOfData } from './files/data-folder.js'
 import { loopback } from './ports.js'
 import { assertSucceeded, createPostgresql } from './postgresql.js'
 import { untilExit, withinLimit, type ProgramJob } from './program-commands.js'
@@ -121,9 +120,8 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
   const described = await database.tools.query?.(describeServer, `${dump}.json`)
   if (described === undefined) return 0
   const real = JSON.parse(described) as RealServer
-  // A migration may rewrite all tables, and the files still need their snapshot.
-  const needed =
-    serverBytes + 2 * real.bytes + (await sizeOfData(job.stateDirectory)) + (await spareBytes(stateDirectory))
+  // A migration may rewrite all tables.
+  const needed = serverBytes + 2 * real.bytes + (await spareBytes(stateDirectory))
   const free = await freeBytes(stateDirectory)
   if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
 

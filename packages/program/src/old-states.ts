@@ -2,16 +2,20 @@
 // writes that no other state has. Marked files are set aside. Files that the record does not name are deleted.
 
 import type { OldState, StateMeta } from '@instar/core'
-import { sizeOfFolder } from '@instar/disk'
 import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@instar/simulator-runtime/host'
 import { storeOf } from './files/binding.js'
-import { deleteOtherDirectories, directoryOf, setFilesAside } from './files/directories.js'
-import type { ProgramJob } from './program-commands.js'
+import { discardSnapshot, isLarge, sizesOfSnapshots } from './files/data-folder.js'
+import { setFilesAside } from './files/directories.js'
+import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from './files/snapshot-base.js'
+import { directoriesOf, type ProgramJob, type ProgramPlace } from './program-commands.js'
 import { databasesOf } from './program-runner.js'
 import type { StateRecord } from './state-record.js'
 
 /** The generation numbers of the old states that must stay. */
 type Stay = readonly number[] | 'all'
+
+/** How long the snapshot of a rehearsal waits for its switch. */
+const preparedMsMax = 86_400_000
 
 /** Whether `releaseStates` would change the record. */
 export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
@@ -34,13 +38,29 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
   await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
   if (signal.aborted) return
   await job.volumes?.tidy()
+  for (const each of directoriesOf(job)) await maybeDeleteBase(each)
   await job.containers?.tidy()
   await databasesOf(job)?.dropUnused()
 }
 
-/** Lists the old states, with the size of their files. */
-export function listOldStates(stateDirectory: string, meta: StateMeta): Promise<readonly OldState[]> {
-  return oldStates(meta, ({ object }) => sizeOfFolder(directoryOf(stateDirectory, object)))
+/** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
+export async function deleteSpareCopies(place: ProgramPlace, isAsked: boolean): Promise<void> {
+  for (const each of directoriesOf(place)) {
+    await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
+    await maybeDeleteBase(each, !isAsked)
+  }
+}
+
+/** Spares the next start of the peer the reading of large folders. No program may run any more. */
+export async function saveAllFingerprints(place: ProgramPlace): Promise<void> {
+  for (const each of directoriesOf(place)) if (await isLarge(each)) await saveFingerprints(each)
+}
+
+/** Lists the old states, with the size of their files. A shared file counts for the newest state that has it. */
+export async function listOldStates(stateDirectory: string, meta: StateMeta): Promise<readonly OldState[]> {
+  const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
+  const sizes = await sizesOfSnapshots(stateDirectory, spaces)
+  return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
 }
 
 function keptOf({ kept = [] }: StateMeta, stay: Stay): NonNullable<StateMeta['kept']> {

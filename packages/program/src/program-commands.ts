@@ -21,6 +21,7 @@ import {
   type Command,
   type Launcher,
   type Reach,
+  type RootLayers,
   type RunningCommand
 } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
@@ -61,6 +62,8 @@ export interface ProgramPlace {
   readonly copyOf?: string
   /** Set in a rehearsal, whose commands get only these databases. */
   readonly databaseCopies?: readonly DatabaseCopy[]
+  /** Set in a rehearsal: the volumes whose copies hold only the writes to an overlay, by their names. */
+  readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   /** Where the parts of the states lie. Absent in a rehearsal. */
   readonly parts?: PartPaths | undefined
   /** Absent in a rehearsal. */
@@ -96,6 +99,11 @@ export interface ProgramJob extends ProgramPlace {
 /** Returns the name of a job's process for messages. The only process of a program needs none. */
 export function nameOf({ program, process }: ProgramJob): string | undefined {
   return program.processes === undefined ? undefined : process.name
+}
+
+/** Lists the state directory, and the directories of all volumes. */
+export function directoriesOf({ stateDirectory, volumes }: ProgramPlace): string[] {
+  return [stateDirectory, ...(volumes?.directories() ?? [])]
 }
 
 /** Flushes the files that a command has changed since the wall clock time `begunMs`. */

@@ -45,7 +45,7 @@ import type { Logger } from 'pino'
 import { askReady } from './ask-checks.js'
 import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
 import { assertMountsFit } from './own-settings.js'
-import { deleteLeftOvers, hasStatesToRelease, listOldStates, releaseStates } from './old-states.js'
+import * as oldStates from './old-states.js'
 import { exposureWarnings } from './ports.js'
 import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './program-runner.js'
 import { rehearseProgram } from './rehearse-program.js'
@@ -207,15 +207,14 @@ export class ProgramDriver implements Driver {
     }
   }
 
-  rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
+  async rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
     const { config, host, ...shared } = this.#init
-    return rehearseProgram({
-      ...shared,
-      ...rehearsal,
-      values: config(),
-      serving: this.#last,
-      visit: host.visit.bind(host)
-    })
+    const init = { ...shared, ...rehearsal, visit: host.visit.bind(host) }
+    // A rehearsal uses the snapshots of the next switch, so it begins between two switches. It then holds none up.
+    const [result] = await this.#inTurn(
+      () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
+    )
+    return result
   }
 
   async call(...call: Parameters<Driver['call']>): Promise<Uint8Array> {
@@ -235,15 +234,18 @@ export class ProgramDriver implements Driver {
     return host.probe(probe, signal)
   }
 
-  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+  async keepStates(stay: readonly number[] | 'all', isAsked = false): Promise<readonly OldState[] | undefined> {
     const { runner, log } = this.#init
     const warn = (err: unknown): undefined => {
       log.warn({ err }, 'could not clean up old states; the next cleanup tries again')
     }
     // A switch can take minutes. The next cleanup then deletes the states.
     if (this.#switches === 0) await this.#inTurn(() => this.#releaseStates(stay)).catch(warn)
+    if (isAsked) await this.#tidying.done
+    if (this.#switches === 0 && stay !== 'all')
+      await this.#inTurn(async () => runner.rehearsal ?? oldStates.deleteSpareCopies(runner.place, isAsked)).catch(warn)
     return this.#isUp && this.#last
-      ? listOldStates(runner.place.stateDirectory, this.#last.meta).catch(warn)
+      ? oldStates.listOldStates(runner.place.stateDirectory, this.#last.meta).catch(warn)
       : undefined
   }
 
@@ -274,6 +276,8 @@ export class ProgramDriver implements Driver {
       await host.stop()
       await Promise.all([runner.stop(), this.#stopTidying()])
       runner.gate.open()
+      // Without the fingerprints, the next release only takes longer.
+      if (this.#last) await oldStates.saveAllFingerprints(runner.place).catch(() => undefined)
     })
   }
 
@@ -440,13 +444,13 @@ export class ProgramDriver implements Driver {
   async #releaseStates(stay: readonly number[] | 'all'): Promise<void> {
     const { host } = this.#init
     const last = this.#last
-    if (!this.serving || last === undefined || !hasStatesToRelease(last.meta, stay)) return
+    if (!this.serving || last === undefined || !oldStates.hasStatesToRelease(last.meta, stay)) return
     await this.#stopTidying()
     const onRecord = (meta: StateMeta): void => void (this.#last = { ...last, meta })
     const place = { ...this.#place(), plan: last.plan, signal: this.#stopping.signal, onRecord }
     await host.close()
     try {
-      await closing(await StateRecord.open(place), record => releaseStates(record, stay))
+      await closing(await StateRecord.open(place), record => oldStates.releaseStates(record, stay))
     } finally {
       await this.#release(last.plan, (this.#last ?? last).meta).catch((thrown: unknown) =>
         this.#end({ cause: messageOf(thrown) })
@@ -461,7 +465,7 @@ export class ProgramDriver implements Driver {
       // The callers that have waited for the program get their answers first.
       .then(() => nextTurn())
       .then(() => this.#init.runner.gate.awaitRunning(tidyAfterMsMax, stop.signal))
-      .then(() => deleteLeftOvers(program.job, meta, stop.signal))
+      .then(() => oldStates.deleteLeftOvers(program.job, meta, stop.signal))
       .then(() => this.#findWarnings(program))
       .catch((err: unknown) =>
         this.#init.log.warn({ err }, 'old states could not be deleted; the next switch tries again')

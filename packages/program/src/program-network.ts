@@ -49,6 +49,7 @@ interface NetworkJob extends DoorsJob {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly copyOf?: string
   readonly databaseCopies?: readonly DatabaseCopy[]
+  readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly containers?: ContainerFiles | undefined
 }
@@ -83,8 +84,9 @@ export async function openNetwork(job: NetworkJob): Promise<ProgramNetwork | und
 
 /** Does the same for a single command, which needs no endpoints. */
 export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
-  const { program, databaseCopies = [] } = job
-  return hasPrivateNetwork(program) || databaseCopies.length > 0 ? open(job, [], await rootsOf(job)) : undefined
+  const { program, databaseCopies = [], overlays = new Map() } = job
+  const isNeeded = hasPrivateNetwork(program) || databaseCopies.length + overlays.size > 0
+  return isNeeded ? open(job, [], await rootsOf(job)) : undefined
 }
 
 /** Finds out whether this machine allows the network of a program. Another program may run meanwhile. @throws InstarError ProcessNotStarted */
@@ -212,8 +214,8 @@ function refusal({ program, version }: NetworkJob, reason: string, cause?: unkno
   })
 }
 
-async function rootsOf({ program, volumes, containers, folderOf }: NetworkJob): Promise<Map<string, RootLayers>> {
-  const roots = new Map<string, RootLayers>()
+async function rootsOf({ program, volumes, containers, folderOf, overlays }: NetworkJob) {
+  const roots = new Map(overlays)
   for (const process of processesOf(program)) {
     const name = rootNameOf(program, process)
     if (name === undefined || volumes === undefined) continue

@@ -86,6 +86,8 @@ export class ProgramRunner {
   onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
   /** Runs when the leaving release has ended. */
   onLeft: (() => void) | undefined
+  /** Set while a rehearsal uses the unfinished snapshots of this version. */
+  rehearsal: { readonly version: number; readonly end: () => Promise<unknown> } | undefined
   readonly #ports: Ports
   readonly #watchdog: Watchdog | undefined
   /** The verified folders of bundles. They are not verified again while calls wait. */
@@ -138,7 +140,7 @@ export class ProgramRunner {
   /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
   forRehearsal(
     stateDirectory: string,
-    overrides: Pick<ProgramPlace, 'onFailed' | 'databaseCopies'> = {}
+    overrides: Pick<ProgramPlace, 'onFailed' | 'databaseCopies' | 'overlays'> = {}
   ): ProgramRunner {
     const { stateDirectory: copyOf, volumes } = this.place
     const copy = { stateDirectory, copyOf, volumes: volumes?.forRehearsal() }

@@ -20,6 +20,7 @@ interface Place {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
   readonly copyOf?: string
+  readonly overlays?: ReadonlyMap<string, unknown> | undefined
   readonly values: ConfigValues
   readonly volumes?: FolderVolumes | undefined
 }
@@ -79,7 +80,8 @@ export async function viewOfProgram(
   const snapshots = [data, ...folders.map(each => each.path)]
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
-  const reach = { read, write, hide: snapshots, isRehearsal: copyOf !== undefined }
+  const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))
+  const reach = { read, write, overlays, hide: snapshots, isRehearsal: copyOf !== undefined }
   const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
   if (root === undefined) return view
   const { container, uid = 0, gid = 0 } = place.process.image ?? {}

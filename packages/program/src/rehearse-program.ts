@@ -1,6 +1,7 @@
 // Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
 // Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
 
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import {
   closing,
@@ -32,7 +33,7 @@ import {
   type StateRehearsalResult,
   type Visited
 } from '@instar/driver'
-import { createRedaction } from '@instar/sandbox'
+import { createRedaction, type RootLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
@@ -43,14 +44,15 @@ import {
   renewDatabaseCopies,
   type CopiedData
 } from './database-copies.js'
-import { dataFolderOf, findBinding } from './files/binding.js'
+import { dataFolderOf, findBinding, storeOf } from './files/binding.js'
 import { countDifferences } from './files/compare-folders.js'
-import { DirectoryCopy } from './files/copy-directory.js'
-import { sizeOfData } from './files/data-folder.js'
-import { directoryOf, makeDirectory } from './files/directories.js'
+import { discardSnapshot, sizeOfData } from './files/data-folder.js'
+import { directoryOf } from './files/directories.js'
 import { decideOverlap } from './overlap.js'
+import { directoriesOf } from './program-commands.js'
 import { assertNetworkPossible } from './program-network.js'
 import { databasesOf, withPort, type ProgramRunner } from './program-runner.js'
+import { copyFiles } from './rehearsal-files.js'
 import type { ReplayTarget, SampledRead } from './replay/answer.js'
 import type { Baseline } from './replay/differences.js'
 import { defaultPace, learnBaseline, replayReads, skippedReplay } from './replay/replay.js'
@@ -80,6 +82,7 @@ interface ProgramRehearsal extends StateRehearsal {
 
 interface OnCopy extends ProgramRehearsal, CopiedData {
   readonly serving: Served
+  readonly overlays: Map<string, RootLayers> | undefined
 }
 
 type Outcome = Partial<StateRehearsalReport>
@@ -92,25 +95,77 @@ interface Learned {
   readonly sampled?: number
 }
 
-/** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
-const suspendMsMax = 10_000
+/** An overlay copies a whole file at its first write. That may be the cause of a longer pause, which callers would never see. */
+const trustedPauseMs = 30_000
 
-/** See `Driver.rehearseState`. */
+/** See `Driver.rehearseState`. No switch may be running at the time of the call. */
 export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehearsalResult> {
-  const { runner, serving, log } = init
+  const { runner, serving, back, signal } = init
+  const [overlays, end, stateVersion] = [
+    new Map<string, RootLayers>(),
+    new AbortController(),
+    serving?.meta.current ?? 0
+  ]
+  // The test of a reverse migration compares whole folders.
+  if (back !== undefined) return rehearseOnce(init, undefined)
+  const over = AbortSignal.any([signal, end.signal])
+  const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
+    const counts = overlays.size === 0 || over.aborted || isClear(result)
+    // A plain copy needs the room. After a failure, the next cleanup deletes the snapshots.
+    if (!counts) for (const each of directoriesOf(runner.place)) await discardSnapshot(each).catch(() => undefined)
+    runner.rehearsal = undefined
+    return [result, counts] as const
+  })
+  runner.rehearsal = { version: stateVersion, end: () => Promise.resolve(end.abort()).then(() => trying) }
+  const [first, counts] = await trying
+  if (counts) return first
+  // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.
+  init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
+  const second = await rehearseOnce(init, undefined)
+  if (second.ok || second.error.code !== 'DiskFull') return second
+  if (first.ok || first.error.code === 'DiskFull') return first
+  if (first.transient) return second
+  const skipped = `the new version fails on an overlay of the data, and the disk has no room for a plain copy: ${toClause(createRedaction(init.values)(first.error.message))}`
+  return { ok: true, report: { ...unmeasured, stateVersion, skipped, doubt: 'failsOnOverlay' } }
+}
+
+const unmeasured = {
+  ...{ files: 0, entries: 0, entriesAfter: 0, unread: [], bytesBefore: 0, bytesAfter: 0, diskBytes: 0 },
+  ...{ copyMs: 0, transformMs: 0, pauseMs: 0, elapsedMs: 0 }
+}
+
+/** Whether a plain copy could give no better result. */
+function isClear(result: StateRehearsalResult): boolean {
+  if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
+  const { doubt, replay, pauseMs, portWaitMs = 0, skipped } = result.report
+  if (skipped === undefined && pauseMs - portWaitMs > trustedPauseMs) return false
+  return doubt === undefined && replay?.differences.some(each => each.isCaught) !== true
+}
+
+async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']): Promise<StateRehearsalResult> {
+  const { runner, serving, plan, log } = init
   const { stateDirectory, volumes } = runner.place
   const scratch = (): ScratchFolder => {
     const store = findBinding(stateDirectory)?.store
     return store === undefined ? init.scratch : new ScratchFolder(join(store, 'scratch'))
   }
-  const place = { scratch, measure: () => sizeOfData(stateDirectory), log }
-  const result = await rehearseOnCopy(place, init, (folder, signal) => {
+  const others = () =>
+    (volumes?.rolledBack(plan.object.program).map(name => storeOf(volumes.directoryOf(name))) ?? []).filter(existsSync)
+  const result = await rehearseOnCopy({ scratch, others, log }, init, (folder, signal) => {
     if (serving === undefined) throw notRunning()
     const copy: CopiedData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
-    return rehearseIn({ ...init, serving, signal, ...copy }).finally(() => discardDatabaseCopies(copy))
+    return rehearseIn({ ...init, serving, signal, overlays, ...copy }).finally(() => discardDatabaseCopies(copy))
   })
   await volumes?.discardCopy().catch((err: unknown) => log.warn({ err }, 'could not delete the volumes of a rehearsal'))
   return result
+}
+
+function runnerOn({ runner, stateDirectory, databaseCopies, overlays }: OnCopy, isQuiet = false): ProgramRunner {
+  return runner.forRehearsal(stateDirectory, {
+    databaseCopies,
+    overlays,
+    ...(isQuiet && { onFailed: () => undefined })
+  })
 }
 
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
@@ -138,8 +193,10 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
       : { calls: 0, unchecked: [], failures: [skipped] })
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
-    ...{ stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs, entries: 0, entriesAfter: 0 },
-    ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...outcome, ...defined({ roundTrip, replay }) },
+    ...{ ...unmeasured, stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs },
+    ...{ ...outcome, ...defined({ roundTrip, replay }) },
+    // The copy has only the written files, some of which replace old ones.
+    ...(init.overlays?.has('data') && { bytesAfter: bytes + (outcome.bytesAfter ?? 0) }),
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
   }
@@ -154,34 +211,17 @@ async function copyData(init: OnCopy) {
   return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
 }
 
-/** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
 async function copyFolders(init: OnCopy) {
-  const { runner, serving, plan, stateDirectory, onProgress } = init
-  const { running, place } = runner
+  const [{ serving, onProgress }, { running }] = [init, init.runner]
   try {
     if (running?.job.version !== serving.meta.current) throw notRunning()
     const signal = AbortSignal.any([init.signal, running.over])
     onProgress({ stage: 'copying' })
     const first = { className: serving.plan.className, meta: withoutOtherStates(serving.meta) }
     await closing(await StateRecord.open(init, first), () => Promise.resolve())
-    const data = new DirectoryCopy({
-      ...{ from: dataFolderOf(place.stateDirectory), signal, isLive: true },
-      to: await makeDirectory(stateDirectory, serving.meta.spaces.object),
-      onProgress: done => onProgress({ stage: 'copying', done })
-    })
-    const volumes = await place.volumes?.beginCopy([plan, serving.plan].flatMap(programsOfPlan), signal)
-    const copies = [...(volumes ?? []), data]
-    let lastRoundMs = 0
-    for (const each of copies) lastRoundMs += await each.catchUp()
-    if (lastRoundMs > suspendMsMax) return { ...data.size, lastRoundMs, isTorn: true }
-    lastRoundMs = 0
-    running.processes.suspend(signal)
-    for (const each of copies) lastRoundMs += await each.finish()
-    return { ...data.size, lastRoundMs, isTorn: false }
+    return await copyFiles(init, running, signal)
   } catch (thrown) {
     throw new NotTried(running?.over.aborted === true ? notRunning() : thrown)
-  } finally {
-    running?.processes.resume()
   }
 }
 
@@ -295,7 +335,7 @@ async function upgradeUnlessInconclusive(
 
 async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
   const { plan, back, serving, stateDirectory, signal } = init
-  const runner = init.runner.forRehearsal(stateDirectory, { databaseCopies: init.databaseCopies })
+  const runner = runnerOn(init)
   const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = []) => {
     const clock = new SwitchClock()
     try {
@@ -363,10 +403,7 @@ function mayStartRunning(init: OnCopy): boolean {
 async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
   const { plan, meta } = init.serving
   // `instar why` must keep showing the output of the new version.
-  const runner = init.runner.forRehearsal(init.stateDirectory, {
-    databaseCopies: init.databaseCopies,
-    onFailed: () => undefined
-  })
+  const runner = runnerOn(init, true)
   try {
     await runner.start(jobOf({ ...init, runner }, plan.object), meta.spaces.object)
     return await work(runner)
@@ -376,7 +413,7 @@ async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Pro
 }
 
 async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: readonly Baseline[]): Promise<RoundTrip> {
-  const { stateDirectory, signal } = init
+  const { signal } = init
   const reads = baselines.map(each => each.read)
   const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
   if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingCompared] }
@@ -385,7 +422,7 @@ async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: reado
   if (obstacle !== undefined) return { calls: 0, unchecked: [], failures: [obstacle] }
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: WithProgram = async (plan, work) => {
-    const runner = init.runner.forRehearsal(stateDirectory, { databaseCopies: init.databaseCopies })
+    const runner = runnerOn(init)
     try {
       await switchProgram({ ...init, tables: undefined, plan, runner, clock: new SwitchClock() })
       return await withTarget(init, runner, plan, reads, work, hasQueries)

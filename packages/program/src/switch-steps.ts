@@ -12,11 +12,19 @@ import {
 } from '@instar/core'
 import type { SwitchClock } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { changesOf, failedAt, spacesOf, unbuildable, type StateChange } from '@instar/simulator-runtime/host'
-import { addedPaths, discardSnapshot, prepareSnapshot, takeSnapshot } from './files/data-folder.js'
-import { deleteOtherDirectories, findDirectory, openDirectory } from './files/directories.js'
+import {
+  changesOf,
+  failedAt,
+  spacesOf,
+  unbuildable,
+  withCopyFor,
+  type StateChange
+} from '@instar/simulator-runtime/host'
+import { addedPaths, discardSnapshot, prepareReturn, prepareSnapshot, takeSnapshot } from './files/data-folder.js'
+import { findDirectory, findOccupant, openDirectory } from './files/directories.js'
+import { deleteOtherDirectories, loadFingerprints } from './files/snapshot-base.js'
 import { assertRollbackParts, recordParts } from './files/state-parts.js'
-import { enterVolumes, withinLimit, type ProgramJob } from './program-commands.js'
+import { directoriesOf, enterVolumes, withinLimit, type ProgramJob } from './program-commands.js'
 import type { Requests } from './program-gate.js'
 import { commandOf, migrationsOf, runMigrations, type Migration } from './migrations.js'
 import { databasesOf, type ProgramRunner } from './program-runner.js'
@@ -74,7 +82,7 @@ export async function prepare({ plan, runner, meta, clock, job }: Switching): Pr
   clock.reached('loaded')
 }
 
-/** Takes most of the snapshot, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
+/** Prepares the snapshot or the return to one, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
 export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
   const { stateDirectory, volumes, copyOf, launcher } = runner.place
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
@@ -84,9 +92,17 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
   const openFiles = () => launcher.openFiles()
   const step = (plan.reverse ?? plan.steps).find(each => each.from === meta?.current)
   try {
-    await discardSnapshots(runner)
+    if (runner.rehearsal?.version !== plan.object.version) await runner.rehearsal?.end()
+    for (const each of directoriesOf(runner.place)) await loadFingerprints(each)
+    await discardSnapshots(runner, Infinity)
+    const before = meta && plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before : undefined
+    if (before?.current === plan.object.version) {
+      await volumes?.prepareRestore(before.spaces.object, signal, openFiles)
+      await prepareReturn(stateDirectory, before.spaces.object, signal, openFiles)
+    }
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
+    if (findOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, copyOf === undefined, signal, { onProgress, openFiles })
   } catch (thrown) {
     throw unbuildable(thrown, stateDirectory)
@@ -184,10 +200,9 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
   return meta
 }
 
-/** Deletes the copies of `copyAhead`. */
-export async function discardSnapshots({ place }: ProgramRunner): Promise<void> {
-  await discardSnapshot(place.stateDirectory)
-  await place.volumes?.discardSnapshots()
+/** Deletes the copies of `copyAhead`, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
+export async function discardSnapshots({ place, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
+  if (rehearsal === undefined) for (const each of directoriesOf(place)) await discardSnapshot(each, keptMs)
 }
 
 /** Brings the files of the recorded state into the data folder, where a failed or interrupted attempt may have left its own. */

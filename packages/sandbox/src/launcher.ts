@@ -146,7 +146,7 @@ export class Launcher {
     }
   }
 
-  /** Returns the inode numbers of all files that the running commands have open or mapped. Undefined if they are unknown. */
+  /** Returns the inode numbers of all files that the running commands have open or mapped for writing. Undefined if they are unknown. */
   async openFiles(): Promise<ReadonlySet<number> | undefined> {
     if (!hasProcessTable) return undefined
     const pids = this.#tolerate('list the processes', () =>

@@ -20,6 +20,7 @@ import { removeDirectory } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable, systemPath } from './executables.js'
 import { ownAddress, Pasta, type DirectPort } from './pasta.js'
+import { openWithoutLinks } from './sandbox-view.js'
 import { assertSpawned, type ServiceProcess } from './service-process.js'
 
 /** The files of an image, and the place for all changes to them. */
@@ -30,6 +31,8 @@ export interface RootLayers {
   readonly owned?: string | undefined
   /** A folder that no service can reach. The changes lie in its subfolder `data`. */
   readonly directory: string
+  /** Set if `image` is data of the service, which could replace it by a link. */
+  readonly isOfData?: boolean
 }
 
 export interface NamespacesInit {
@@ -67,7 +70,8 @@ process.on('SIGTERM', () => {}).on('SIGINT', () => {}).on('disconnect', () => pr
 for (const [name, value] of [['ip_unprivileged_port_start', '0'], ['ping_group_range', '0 65535']])
   try { require('node:fs').writeFileSync('/proc/sys/net/ipv4/' + name, value) } catch {}
 for (const root of roots) {
-  const words = ['-n', '-t', 'overlay', '-o', options, 'overlay', 'root']
+  const lower = require('node:fs').existsSync(folder + '/' + root + '/owned') ? 'owned:image' : 'image'
+  const words = ['-n', '-t', 'overlay', '-o', options + ',lowerdir=' + lower, 'overlay', 'root']
   const { status, stderr, error } = require('node:child_process').spawnSync('mount', words, { cwd: folder + '/' + root })
   if (status !== 0) { console.error('overlay: ' + (error?.message ?? stderr)); process.exit(1) }
 }
@@ -171,7 +175,7 @@ export class Namespaces {
 
   /** Returns the path of a root for a command that has entered. */
   pathOfRoot(name: string): string {
-    return join(this.#init.folder, name, 'root')
+    return join(this.#init.folder, 'roots', name, 'root')
   }
 
   /** Returns the peer's way to a path in the namespaces. */
@@ -283,18 +287,25 @@ function startHolder({ bubblewrap, users, folder, roots, isVolatile }: Namespace
   const [file = '', ...words] = [...(users ?? []), ...bubblewrap]
   // Root needs no user namespace, and its programs may use the files of other users.
   const user = process.getuid?.() === 0 || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
-  const mounts = [...roots].flatMap(([name, { image, owned, directory }]) => [
-    ...(owned === undefined ? [] : ['--ro-bind', owned, join(folder, name, 'owned')]),
-    ...['--ro-bind', image, join(folder, name, 'image'), '--bind', directory, join(folder, name, 'own')],
-    ...['--dir', join(folder, name, 'root')]
-  ])
-  const options = `userxattr,index=off,lowerdir=${users ? 'owned:' : ''}image,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
-  const args = [
-    ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
-    ...['--', process.execPath, '-e', holderScript, folder, options, ...roots.keys()]
-  ]
-  const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...hideDescriptors(4)] as const
-  return assertSpawned(spawn(file, args, { cwd: '/', env: { PATH: systemPath() }, stdio: [...stdio], detached: true }))
+  const [top, opened] = [join(folder, 'roots'), new Array<number>()]
+  try {
+    const mounts = [...roots].flatMap(([name, { image, owned, directory, isOfData }]) => [
+      ...(owned === undefined ? [] : ['--ro-bind', owned, join(top, name, 'owned')]),
+      ...(isOfData ? ['--ro-bind-fd', `${3 + opened.push(openWithoutLinks(image))}`] : ['--ro-bind', image]),
+      ...[join(top, name, 'image'), '--bind', directory, join(top, name, 'own'), '--dir', join(top, name, 'root')]
+    ])
+    const options = `userxattr,index=off,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
+    const args = [
+      ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
+      ...['--', process.execPath, '-e', holderScript, top, options, ...roots.keys()]
+    ]
+    const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...opened, ...hideDescriptors(4 + opened.length)] as const
+    return assertSpawned(
+      spawn(file, args, { cwd: '/', env: { PATH: systemPath() }, stdio: [...stdio], detached: true })
+    )
+  } finally {
+    for (const each of opened) closeSync(each)
+  }
 }
 
 function failureOf(output: string): Error {

@@ -42,7 +42,7 @@ export function descendantsOf(pid: number): number[] {
   return childrenOf(pid).flatMap(child => [child, ...descendantsOf(child)])
 }
 
-/** Returns the inode numbers of all files that these processes have open or mapped. Undefined if the system hides some of them. */
+/** Returns the inode numbers of all files that these processes can write to. Undefined if the system hides some of them. */
 export async function findOpenInodes(pids: readonly number[]): Promise<Set<number> | undefined> {
   const inodes = new Set<number>()
   try {
@@ -54,12 +54,12 @@ export async function findOpenInodes(pids: readonly number[]): Promise<Set<numbe
         // Linux shows the number from 5.14 on. A ring of io_uring can hold files that have no descriptor.
         const [, inode] = /^ino:\s+(\d+)$/m.exec(info) ?? []
         if (inode === undefined || /^UserFiles:\s+[1-9]/m.test(info)) return undefined
-        inodes.add(Number(inode))
+        if (!/^flags:\s+\d*[04]$/m.test(info)) inodes.add(Number(inode))
       }
       const maps = readProc(`${pid}/maps`, 'utf8')
       // The lists are also empty if only the main thread has ended.
       if (maps === '' && findProcess(pid) !== undefined) return undefined
-      for (const [, inode] of maps.matchAll(/^(?:\S+ ){4}(\d+)/gm)) inodes.add(Number(inode))
+      for (const [, inode] of maps.matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm)) inodes.add(Number(inode))
     }
     return inodes
   } catch {

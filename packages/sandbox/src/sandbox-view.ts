@@ -142,7 +142,7 @@ function maybeFind(path: string): Array<{ path: string; isFolder: boolean }> {
 const pathOnly = 0o10000000
 
 /** Bubblewrap mounts the open file, so a running service cannot replace the path with a link after this check. */
-function openWithoutLinks(path: string): number {
+export function openWithoutLinks(path: string): number {
   const descriptor = openSync(path, pathOnly)
   if (readlinkSync(`/proc/self/fd/${descriptor}`) === path) return descriptor
   closeSync(descriptor)

@@ -57,6 +57,8 @@ export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary'
   readonly hasNetwork?: boolean
   /** Replaces the machine's network. */
   readonly namespaces?: Namespaces | undefined
+  /** Further roots of `namespaces`, each of which covers the mount at its path. */
+  readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
   readonly image?: ImageRoot | undefined
   /** Makes a container of the image, in this network. */
@@ -239,7 +241,7 @@ function enterImage(command: ServiceCommand, sandbox: Sandbox, view: View, at: n
   const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
   if (container !== undefined) {
     // Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
-    const writable = view.write.map(placeOf)
+    const writable = [...view.write, ...overlaysOf(command.reach)].map(placeOf)
     const limit = (each: ImageRoot['mounts'][number]) =>
       writable.includes(each.from) ? each : { ...each, isReadOnly: true }
     const root = { ...image, mounts: [...paths, ...image.mounts].map(limit) }
@@ -341,7 +343,7 @@ function viewOf(sandbox: Sandbox, reach: Reach): View {
     // Crun refuses a machine that has cgroups of both versions, even if it uses none.
     temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [runtimeFolder, '/sys/fs/cgroup'] : [])],
     hide: [...sandbox.hide, ...hide],
-    shared: sharedOf(reach),
+    shared: [...sharedOf(reach), ...overlaysOf(reach)],
     hostile
   }
   if (isRehearsal === true) {
@@ -380,6 +382,13 @@ function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }
 
 function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
   return Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
+}
+
+function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
+  return overlays.map(({ name, path }) => {
+    invariant(namespaces !== undefined, 'an overlay lies in namespaces')
+    return { from: namespaces.pathOfRoot(name), to: path, option: '--bind' }
+  })
 }
 
 /** Lists the mounts that come from the namespaces of a command. */

@@ -331,7 +331,7 @@ export function paintState(state: VersionState, output: Output): string {
 
 function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
   return isComplete
-    ? `aside    data of version ${version} is kept in ${path}; delete it by hand when you no longer need it`
+    ? `aside    data of version ${version} is kept in ${path}; use only a copy (cp -a), and delete it by hand when you no longer need it`
     : `aside    data of version ${version} is being written to ${path}; if this line stays, free some disk space`
 }
 

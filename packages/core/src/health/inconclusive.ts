@@ -27,9 +27,9 @@ export interface InconclusiveTrial {
 
 /**
  * The reasons for which a program may be sound although it did not come up in a rehearsal. The running release fails in isolation too, or
- * the new release writes outside its data folder.
+ * the new release writes outside its data folder, or it could only be tried on an overlay.
  */
-export const inconclusiveRehearsals = ['bothFail', 'writesOutside'] as const
+export const inconclusiveRehearsals = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
 /** Why a rehearsal is inconclusive. */
 export type InconclusiveRehearsal = (typeof inconclusiveRehearsals)[number]
 

@@ -89,7 +89,7 @@ function chooseDriver(classes: Driver, programs: Driver): Driver {
       return chosen.serving
     },
     probe: (probe, signal) => chosen.probe(probe, signal),
-    keepStates: stay => chosen.keepStates(stay),
+    keepStates: (stay, isAsked) => chosen.keepStates(stay, isAsked),
     whileClosed: work => chosen.whileClosed(work),
     checkConfig: values => chosen.checkConfig(values),
     unreadConfig: values => chosen.unreadConfig(values),

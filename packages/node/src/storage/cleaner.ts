@@ -187,8 +187,8 @@ export class Cleaner {
    * Asks the host process to remove old states. @returns a function that, for each state, says why its removal failed (undefined on
    * success)
    */
-  async #removeStates({ states: toKeep }: Keep): Promise<(each: LeftOver) => string | undefined> {
-    const states = await this.#init.driver.keepStates(toKeep)
+  async #removeStates({ states: toKeep, isAsked }: Keep): Promise<(each: LeftOver) => string | undefined> {
+    const states = await this.#init.driver.keepStates(toKeep, isAsked)
     if (states !== undefined) this.#init.onStates(states)
     const left = new Set<number | undefined>(states?.map(each => each.generation))
     return ({ generation }) =>

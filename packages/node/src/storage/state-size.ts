@@ -1,6 +1,7 @@
+import { existsSync } from 'node:fs'
 import { sizeWithin } from '@instar/disk'
 import type { Logger } from 'pino'
-import { boundFolders } from '@instar/program'
+import { dataFolderOf } from '@instar/program'
 
 export interface StateSizeInit {
   readonly directory: string
@@ -45,11 +46,9 @@ export class StateSize {
 
   /** Measures the size now. Resolves with undefined if there are too many files. Rejects if they cannot be read. */
   async measureNow(): Promise<number | undefined> {
-    const { directory } = this.#init
-    const budget = { left: this.#filesMax }
-    let bytes = 0
-    for (const path of [directory, ...boundFolders(directory)]) bytes += (await sizeWithin(path, budget)) ?? 0
-    return budget.left < 0 ? undefined : bytes
+    const [{ directory }, data] = [this.#init, dataFolderOf(this.#init.directory)]
+    // The snapshots of a program do not count.
+    return sizeWithin(existsSync(data) ? data : directory, { left: this.#filesMax })
   }
 
   async #measure(): Promise<void> {

@@ -45,7 +45,7 @@ function isOfContainer(folder: string): boolean {
 }
 
 /** Only root can give files away. The service runs as this process's user, so it can use the copy anyway. */
-function unlessForeign(error: unknown): void {
+export function unlessForeign(error: unknown): void {
   if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
 }
 

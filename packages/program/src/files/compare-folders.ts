@@ -1,9 +1,10 @@
-import { lstat, open, opendir, readlink } from 'node:fs/promises'
+import { statSync, type PathLike } from 'node:fs'
+import { open, opendir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { closing } from '@instar/core'
 import { fileHelper } from '@instar/disk'
 
-const chunkBytes = 64 * 1024
+const chunkBytes = 512 * 1024
 
 /** Counts the paths at which two folders differ. No process may change them meanwhile. */
 export async function countDifferences(one: string, other: string, signal: AbortSignal): Promise<number> {
@@ -33,15 +34,24 @@ async function isSame(kind: Kind, one: string, other: string): Promise<boolean> 
   // Opening a pipe would block for ever.
   if (kind === 'folder' || kind === 'special') return true
   if (kind === 'link') return (await readlink(one)) === (await readlink(other))
-  if ((await lstat(one)).size !== (await lstat(other)).size) return false
+  return hasSameContent(one, other)
+}
+
+/** Compares two files. @param rest runs between two chunks */
+export async function hasSameContent(one: PathLike, other: PathLike, rest?: () => Promise<void>): Promise<boolean> {
+  const { size } = statSync(one)
+  if (size !== statSync(other).size) return false
+  const length = Math.min(chunkBytes, size + 1)
   return closing(await open(one, 'r'), async a =>
     closing(await open(other, 'r'), async b => {
-      const [left, right] = [Buffer.alloc(chunkBytes), Buffer.alloc(chunkBytes)]
-      for (let at = 0; ; at += chunkBytes) {
-        const { bytesRead } = await a.read(left, 0, chunkBytes, at)
-        await b.read(right, 0, chunkBytes, at)
+      const [left, right] = [Buffer.alloc(length), Buffer.alloc(length)]
+      for (let at = 0; ;) {
+        const { bytesRead } = await a.read(left, 0, length, at)
+        await b.read(right, 0, length, at)
         if (!left.subarray(0, bytesRead).equals(right.subarray(0, bytesRead))) return false
-        if (bytesRead < chunkBytes) return true
+        at += bytesRead
+        if (at >= size || bytesRead === 0) return at === size
+        await rest?.()
       }
     })
   )

@@ -4,16 +4,17 @@
 // The service can replace any entry by a link at any time. So all access goes through `noLinks`.
 
 import { randomBytes } from 'node:crypto'
-import { lstatSync } from 'node:fs'
-import { chmod, constants, copyFile, link, mkdir, rename, symlink } from 'node:fs/promises'
+import { linkSync, lstatSync } from 'node:fs'
+import { chmod, link, mkdir, symlink } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { errorCodeOf } from '@instar/core'
-import { fileHelper, noLinks, syncPath, type FileHelper } from '@instar/disk'
+import { fileHelper, maybeSyncFileSystem, noLinks, spareBytes, type FileHelper } from '@instar/disk'
 import { copyAccess, copyAttributes } from './attributes.js'
+import { assertRoomFor, chunkBytes, copyContents } from './copy-file.js'
 import { isWhiteout, makeWhiteout } from './roots.js'
-import { DirectoryScan, toBytes, unsure, type Entry, type OpenFiles } from './scan-directory.js'
-import { writeDifferences, type CompareThreads } from './write-differences.js'
+import { DirectoryScan, fromText, isReplaced, toBytes, unsure, type Entry, type OpenFiles } from './scan-directory.js'
+import { fingerprintOf, type SnapshotBase } from './snapshot-base.js'
+import type { CompareThreads } from './write-differences.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
@@ -22,7 +23,13 @@ export interface DirectoryCopyInit {
   readonly signal: AbortSignal
   /** Whether a service can change the files between the first and the last round. */
   readonly isLive?: boolean
-  /** Whether each round syncs its result to the disk. */
+  /** Set it for one quick round while that service is suspended. */
+  readonly isSuspended?: boolean
+  /** Makes a round fail with DiskFull before it takes the room that the running service needs. */
+  readonly leavesRoom?: boolean
+  /** For a snapshot: the earlier one with which it shares unchanged files. */
+  readonly base?: SnapshotBase | undefined
+  /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
   readonly isDurable?: boolean
   /** Without it, the rounds compare the contents of all files that have changed in the last seconds. */
   readonly openFiles?: OpenFiles | undefined
@@ -31,20 +38,33 @@ export interface DirectoryCopyInit {
   readonly onProgress?: ((bytes: number) => void) | undefined
 }
 
+/** The size of a copy, and the duration of its last round. */
+export interface CopiedRounds {
+  readonly files: number
+  readonly bytes: number
+  readonly lastRoundMs: number
+}
+
 const roundsMax = 8
 const briefMs = 10
 const filesAtOnce = 8
-const chunkBytes = 1024 * 1024
+const linksAtOnce = 32
+const singleSyncsMax = 2000
 /** Frees the helper's memory of a copy. After a failure, the helper has ended, and has none. */
 const unused = new FinalizationRegistry(id => void fileHelper?.call('forgetCopy', id).catch(() => undefined))
 
 /** Copies contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
 export class DirectoryCopy {
-  /** The size of the copy. It grows during the first round. */
-  readonly size = { files: 0, bytes: 0 }
+  /** The fingerprints of the copied files, by their paths. */
+  readonly fingerprints = new Map<string, number>()
+  #bytes = 0
   #init: DirectoryCopyInit
   /** The mark that each copied path had before it was read. */
   readonly #marks = new Map<string, string>()
+  /** The inode of each path that is shared with the base. */
+  readonly #shared = new Map<string, number>()
+  readonly #sharedInodes = new Set<number>()
+  readonly #unsynced = new Set<string>()
   readonly #scan: DirectoryScan
   readonly #from: string
   readonly #to: string
@@ -54,31 +74,32 @@ export class DirectoryCopy {
 
   constructor(init: DirectoryCopyInit) {
     this.#init = init
-    this.#from = Buffer.from(resolve(init.from)).toString('latin1')
-    this.#to = Buffer.from(resolve(init.to)).toString('latin1')
+    this.#from = fromText(resolve(init.from))
+    this.#to = fromText(resolve(init.to))
     this.#scan = new DirectoryScan({
       from: this.#from,
       isLive: init.isLive === true,
-      openFiles: init.openFiles,
+      openFiles: async () => this.#init.openFiles?.(),
       rest: () => this.#rest(),
       onError: error => this.#assertReplaced(error)
     })
   }
 
-  /** Copies while the service runs, until the rounds stop getting shorter. Returns the expected duration of `finish` in milliseconds. */
-  async catchUp(): Promise<number> {
+  /** Copies while the service runs, until the rounds stop getting shorter. `finish` should then take as long as the last round. */
+  async catchUp(changes?: Partial<DirectoryCopyInit>): Promise<CopiedRounds> {
+    this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'catchUp')
-    let beforeMs = Infinity
-    for (let round = 1; ; round++) {
-      const tookMs = await this.#round()
-      if (this.#init.isLive !== true || round === roundsMax || tookMs < briefMs || tookMs > 0.7 * beforeMs)
-        return tookMs
-      beforeMs = tookMs
+    const rounds = this.#init.isLive === true && this.#init.isSuspended !== true ? roundsMax : 1
+    for (let round = 1, beforeMs = Infinity; ; round++) {
+      const { changedCount, ...done } = await this.#round()
+      if (round === rounds || changedCount === 0 || done.lastRoundMs < briefMs || done.lastRoundMs > 0.7 * beforeMs)
+        return done
+      beforeMs = done.lastRoundMs
     }
   }
 
-  /** Runs the last round, and returns its duration in milliseconds. No process may change the files meanwhile. */
-  async finish(changes?: Pick<DirectoryCopyInit, 'signal' | 'onProgress'>): Promise<number> {
+  /** Runs the last round. No process may change the files meanwhile. */
+  async finish(changes?: Partial<DirectoryCopyInit>): Promise<CopiedRounds> {
     this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'finish')
     this.#isLast = true
@@ -86,53 +107,96 @@ export class DirectoryCopy {
     return this.#round()
   }
 
-  async #continueIn(helper: FileHelper, step: 'catchUp' | 'finish'): Promise<number> {
+  #continueIn(helper: FileHelper, step: 'catchUp' | 'finish'): Promise<CopiedRounds> {
     const isFirst = this.#idInHelper === undefined
     if (isFirst) unused.register(this, (this.#idInHelper = randomBytes(8).toString('hex')))
-    const done = await helper.call<{ ms: number; size: object }>(
-      'continueCopy',
-      this.#idInHelper,
-      this.#init,
-      step,
-      isFirst
-    )
-    Object.assign(this.size, done.size)
-    return done.ms
+    return helper.call('continueCopy', this.#idInHelper, this.#init, step, isFirst)
   }
 
-  async #round(): Promise<number> {
+  async #round() {
     const begun = performance.now()
     const found = await this.#scan.next(this.#isLast)
-    const touched = new Set<string>()
     const gone: string[] = []
     this.#marks.forEach((mark, path) => found.get(path)?.mark[0] === mark[0] || gone.push(path))
-    for (const path of gone) {
-      this.#marks.delete(path)
-      touched.add(dirname(path))
-    }
+    for (const path of gone) this.#forget(path)
     const { changed, hardLinks, locked, size } = this.#sort(found.values())
-    const update = async (entry: Entry): Promise<void> => {
-      // A small file is overwritten in place, so its directory does not change.
-      const isInPlace = this.#marks.has(entry.path) && entry.stats.isFile() && entry.stats.size <= chunkBytes
-      if (!(await this.#update(entry))) return
-      if (!isInPlace) touched.add(dirname(entry.path))
-      if (entry.stats.isFile() || entry.stats.isDirectory()) touched.add(entry.path)
-    }
-    const { inPlace = [], alone = [], small = [] } = Object.groupBy(changed, each => this.#turnOf(each))
+    const update = (entry: Entry): Promise<void> => this.#update(entry)
+    const { inPlace = [], folders = [], others = [] } = Object.groupBy(changed, each => this.#turnOf(each))
     // A database deletes its log when it stops. The disk can free those blocks while the database is compared.
     await allEnded([this.#remove(gone.reverse()), this.#each(inPlace, 1, update)])
-    await this.#each(alone, 1, update)
+    await this.#each(folders, 1, update)
+    const copied = await this.#share(others)
+    await this.#assertRoom(copied.filter(each => !this.#isOwn(each.path)))
+    const { small = [], large = [] } = Object.groupBy(copied, each =>
+      each.stats.size > chunkBytes ? 'large' : 'small'
+    )
+    await this.#each(large, 1, update)
     await this.#each(small, filesAtOnce, update)
-    await this.#each(hardLinks, filesAtOnce, async entry => {
-      if (await this.#link(entry)) touched.add(dirname(entry.path))
-    })
+    await this.#each(hardLinks, filesAtOnce, entry => this.#link(entry))
     for (const { path, stats } of this.#isLast ? locked : [])
       await noLinks.on(this.#target(path), folder => chmod(folder, stats.mode & 0o7777))
-    const unsynced = [...touched].filter(path => path === '/' || this.#marks.has(path))
-    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => noLinks.sync(this.#target(path)))
-    Object.assign(this.size, size)
+    if (this.#init.isDurable === true) await this.#sync()
+    this.#bytes = size.bytes
     await this.#rest()
-    return performance.now() - begun
+    return { ...size, changedCount: changed.length, lastRoundMs: performance.now() - begun }
+  }
+
+  async #assertRoom(entries: readonly Entry[]): Promise<void> {
+    const { from, to, leavesRoom } = this.#init
+    if (leavesRoom === true && !this.#isLast) await assertRoomFor(entries, from, to, await spareBytes(to))
+  }
+
+  async #sync(): Promise<void> {
+    const paths = [...this.#unsynced].filter(path => path === '/' || this.#marks.has(path))
+    // Callers must not wait for the writes of other programs.
+    if (this.#isLast || paths.length <= singleSyncsMax || !(await maybeSyncFileSystem(this.#init.to)))
+      await this.#each(paths, filesAtOnce, path => noLinks.sync(this.#target(path)))
+    this.#unsynced.clear()
+  }
+
+  /** Links the files that the base has too. Returns the other entries. */
+  async #share(entries: readonly Entry[]): Promise<readonly Entry[]> {
+    const { base } = this.#init
+    if (base === undefined) return entries
+    // A database may write to its file when it stops, and callers would then wait for a whole copy.
+    const isBusy = ({ stats }: Entry): boolean => stats.size > chunkBytes && this.#scan.open?.has(stats.ino) === true
+    const wanted = entries.filter(each => each.stats.isFile() && !this.#isOwn(each.path) && !isBusy(each))
+    const rest = new Set(entries)
+    for (const [folder, files] of Map.groupBy(wanted, ({ path }) => path.slice(0, path.lastIndexOf('/')))) {
+      const shareAll = (from: string, to: string) =>
+        this.#each(files, linksAtOnce, async entry => {
+          const name = entry.path.slice(folder.length)
+          if (await this.#isLinked(entry, base, toBytes(from + name), toBytes(to + name))) rest.delete(entry)
+        })
+      try {
+        await noLinks.on(toBytes(base.path + folder), from =>
+          noLinks.on(this.#target(folder), to => shareAll(from.toString('latin1'), to.toString('latin1')))
+        )
+      } catch {
+        // The base lacks this folder, or the file system has no hard links. The copy reports any other problem.
+        this.#init.signal.throwIfAborted()
+      }
+    }
+    return [...rest]
+  }
+
+  async #isLinked(entry: Entry, base: SnapshotBase, existing: Buffer, target: Buffer): Promise<boolean> {
+    const [{ path, stats }, kept] = [entry, lstatSync(existing, { throwIfNoEntry: false })]
+    const [fingerprint, isNew] = [fingerprintOf(entry), !this.#shared.has(path)]
+    if (kept === undefined) return false
+    if (!base.knows(fingerprint, stats, kept)) {
+      if (stats.size !== kept.size || (isNew && base.hasOtherNames(entry, kept))) return false
+      await this.#flush(entry)
+      if (!(await base.equals(entry, this.#source(path), kept, () => this.#rest()))) return false
+      if (isNew) this.#unsynced.add(path)
+    }
+    // Two files of the data must not become one.
+    if (isNew ? this.#sharedInodes.has(kept.ino) : this.#shared.get(path) !== kept.ino) return false
+    if (isNew) linkSync(existing, target)
+    this.#shared.set(path, kept.ino)
+    this.#sharedInodes.add(kept.ino)
+    this.#note(entry, fingerprint)
+    return true
   }
 
   /** Finds the entries that need work, in one pass. `locked` has the directories that their owner cannot change. */
@@ -148,32 +212,51 @@ export class DirectoryCopy {
       if (mark === unsure || mark !== this.#marks.get(path)) changed.push(entry)
       if (mark[0] !== 'd') {
         size.files++
-        size.bytes += stats.size
+        size.bytes += Math.min(stats.size, stats.blocks * 512)
       } else if ((stats.mode & 0o700) !== 0o700) locked.push(entry)
     }
     return { changed, hardLinks, locked, size }
   }
 
-  /** Directories come before their contents, and large files pause between their chunks. A large file that exists needs no new name. */
-  #turnOf({ path, stats }: Entry): 'inPlace' | 'alone' | 'small' {
-    if (stats.isDirectory()) return 'alone'
-    if (stats.size <= chunkBytes) return 'small'
-    return this.#marks.has(path) ? 'inPlace' : 'alone'
+  /** Directories come before their contents. A large file that exists needs no new name. */
+  #turnOf({ path, stats }: Entry): 'inPlace' | 'folders' | 'others' {
+    if (stats.isDirectory()) return 'folders'
+    return stats.size > chunkBytes && this.#isOwn(path) ? 'inPlace' : 'others'
+  }
+
+  /** Whether the copy has an entry that it may change. */
+  #isOwn(path: string): boolean {
+    return this.#marks.has(path) && !this.#shared.has(path)
+  }
+
+  #note(entry: Entry, fingerprint?: number): void {
+    const { path, stats, mark, isFinal } = entry
+    if (!this.#marks.has(path)) this.#unsynced.add(dirname(path))
+    if (!this.#marks.has(path) && stats.isFile()) this.#bytes += stats.size
+    this.#marks.set(path, mark)
+    if (isFinal === true && stats.isFile()) this.fingerprints.set(path, fingerprint ?? fingerprintOf(entry))
+    else this.fingerprints.delete(path)
+  }
+
+  #forget(path: string): void {
+    for (const each of [this.#marks, this.#shared, this.fingerprints]) each.delete(path)
+    this.#unsynced.add(dirname(path))
   }
 
   async #remove(paths: readonly string[]): Promise<void> {
     for (const path of paths) await noLinks.remove(this.#target(path))
   }
 
-  /** Brings one entry of the copy up to date. Returns whether it has to be synced. */
-  async #update(entry: Entry): Promise<boolean> {
+  /** Brings one entry of the copy up to date. */
+  async #update(entry: Entry): Promise<void> {
     const { path, stats, mark } = entry
     const target = this.#target(path)
+    // A shared file never changes.
+    if (this.#shared.has(path)) await noLinks.remove(target).then(() => this.#forget(path))
     const isNew = !this.#marks.has(path)
     let isWritten = true
     try {
-      if (stats.isFile())
-        isWritten = await noLinks.on(this.#source(path), source => this.#copyFile(source, entry, isNew))
+      if (stats.isFile()) isWritten = await this.#copyFile(entry, isNew)
       else if (stats.isSymbolicLink()) {
         await noLinks.remove(target)
         await noLinks.at(target, name => symlink(toBytes(mark.slice(1)), name))
@@ -182,47 +265,43 @@ export class DirectoryCopy {
     } catch (error) {
       this.#assertReplaced(error)
       await noLinks.remove(target)
-      this.#marks.delete(path)
-      return false
+      return this.#forget(path)
     }
     if (!isWhiteout(stats)) await copyAttributes(this.#source(path), stats, target)
-    this.#marks.set(path, mark)
-    if (isNew && stats.isFile()) this.size.bytes += stats.size
-    return isWritten
+    this.#note(entry)
+    if (isWritten && (stats.isFile() || stats.isDirectory())) this.#unsynced.add(path)
+    // A small file is overwritten in place, so its directory does not change.
+    if (isWritten && (!stats.isFile() || stats.size > chunkBytes)) this.#unsynced.add(dirname(path))
   }
 
-  /** Makes an entry another name of the file that its mark names. Returns whether its directory has changed. */
-  async #link({ path, mark }: Entry): Promise<boolean> {
+  /** Makes an entry another name of the file that its mark names. */
+  async #link({ path, mark }: Entry): Promise<void> {
     const [first, target] = [this.#target(mark.slice(1)), this.#target(path)]
     const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
     // The first name is missing if the running service has just deleted it. The next round notices that change.
-    if (wanted === undefined || wanted === present) return false
+    if (wanted === undefined || wanted === present) return
     await noLinks.remove(target)
     await noLinks.at(first, existing => noLinks.at(target, name => link(existing, name)))
     this.#marks.set(path, mark)
-    return true
+    this.#unsynced.add(dirname(path))
   }
 
-  async #copyFile(source: Buffer, { path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
-    const target = this.#target(path)
-    // Flush the file if a later round relies on its mark.
-    if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncPath(source)
-    if (isNew && stats.size <= chunkBytes) {
-      await noLinks.at(target, name => copyFile(source, name, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL))
-      return true
-    }
-    if (!isNew && (lstatSync(target).mode & 0o200) === 0) await noLinks.on(target, file => chmod(file, 0o600))
-    if (stats.size > chunkBytes && (await noLinks.at(target, name => isCloned(source, name)))) return true
-    if (isNew) await noLinks.create(target)
-    const isUrgent = this.#isLast && this.#scan.hasGoodTimes
-    const { isDurable = false, threads } = this.#init
-    const how = { size: stats.size, isUrgent, isDurable, threads, rest: () => this.#rest() }
-    return (await noLinks.on(target, file => writeDifferences({ ...how, source, target: file }))) || isNew
+  async #copyFile(entry: Entry, isNew: boolean): Promise<boolean> {
+    const { isDurable = false, isSuspended = false, threads } = this.#init
+    const isUrgent = (this.#isLast || isSuspended) && this.#scan.hasGoodTimes
+    const how = { isNew, isUrgent, isDurable, threads, rest: () => this.#rest() }
+    await this.#flush(entry)
+    return noLinks.on(this.#source(entry.path), file => copyContents(file, entry.stats, this.#target(entry.path), how))
+  }
+
+  /** Flushes a file if a later round relies on its mark. */
+  async #flush({ path, mark, mayBeOpen }: Entry): Promise<void> {
+    if (mayBeOpen === true && mark !== unsure && !this.#isLast) await noLinks.sync(this.#source(path))
   }
 
   /** Rethrows an error, unless the running service has just deleted or replaced the entry. The next round notices that change. */
   #assertReplaced(error: unknown): void {
-    if (this.#isLast || !['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL', 'ELOOP'].includes(errorCodeOf(error))) throw error
+    if (this.#isLast || !isReplaced(error)) throw error
   }
 
   async #each<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
@@ -234,7 +313,7 @@ export class DirectoryCopy {
 
   async #rest(): Promise<void> {
     const { signal, onProgress } = this.#init
-    onProgress?.(this.size.bytes)
+    onProgress?.(this.#bytes)
     await nextTurn()
     signal.throwIfAborted()
   }
@@ -252,17 +331,4 @@ export class DirectoryCopy {
 async function allEnded(running: ReadonlyArray<Promise<void>>): Promise<void> {
   await Promise.allSettled(running)
   await Promise.all(running)
-}
-
-/** Clones a file if the file system has reflinks. A failed clone deletes its target, so the clone gets another name first. */
-async function isCloned(source: Buffer, target: Buffer): Promise<boolean> {
-  const clone = toBytes(`${dirname(target.toString('latin1'))}/.clone${randomBytes(8).toString('hex')}`)
-  try {
-    await copyFile(source, clone, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL)
-  } catch {
-    // Most file systems cannot clone files. Any other problem shows when the file is read.
-    return false
-  }
-  await rename(clone, target)
-  return true
 }

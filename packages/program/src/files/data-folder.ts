@@ -1,18 +1,18 @@
 // The data folder has one path for the life of a peer, because much software stores that path (decision 23). An upgrade takes a snapshot
 // and then continues in the data folder. A rollback moves the folder's entries out, and the snapshot's entries in. The folder itself is never
-// renamed, so it can be a mount point.
+// renamed, so it can be a mount point. If the snapshot shares files, only the differences move (swap-differences.ts).
 //
 // The record `meta` alone decides which state is current. After a crash, `occupy` finishes an interrupted move, and then brings that state
-// into the data folder. Except during `prepareSnapshot`, no service may run while these functions work.
+// into the data folder. Except while they prepare, no service may run while these functions work.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { chmod, lstat, readdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
-import { fileHelper, isInside, noLinks, sizeOfFolder } from '@instar/disk'
+import { lstat, readdir } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { InstarError, invariant, unlessMissing } from '@instar/core'
+import { fileHelper, isInside, noLinks, sizeOfFolder, sizeWithin } from '@instar/disk'
 import { copyAccess } from './attributes.js'
-import { DirectoryCopy, type DirectoryCopyInit } from './copy-directory.js'
+import { DirectoryCopy, type CopiedRounds, type DirectoryCopyInit } from './copy-directory.js'
 import {
   directoryOf,
   entriesOf,
@@ -20,12 +20,16 @@ import {
   findOccupant,
   inside,
   isOfService,
+  isRenamed,
   makeDirectory,
-  partsFileOf,
   setOccupant,
+  settleOccupant,
   type Occupant
 } from './directories.js'
 import { dataFolderOf, findBinding, storeOf, writeBinding } from './binding.js'
+import { isRoot } from './roots.js'
+import { remember, SnapshotBase } from './snapshot-base.js'
+import { continueSwap, discardSwap, reserveRoomForSwap, SnapshotSwap } from './swap-differences.js'
 import { CompareThreads } from './write-differences.js'
 
 /** Names the state that the data folder must hold. */
@@ -35,8 +39,19 @@ export interface Occupation {
   readonly keep?: readonly string[] | undefined
 }
 
-/** The unfinished snapshot of each state directory. It ends with this process, because a power loss can change a file and keep its times. */
-const prepared = new Map<string, { readonly copy: DirectoryCopy; readonly threads: CompareThreads | undefined }>()
+interface Prepared {
+  readonly copy?: DirectoryCopy
+  readonly isLive?: boolean
+  readonly threads?: CompareThreads | undefined
+  readonly swap?: SnapshotSwap
+  readonly atMs: number
+}
+
+/** The work ahead for each state directory. It ends with this process, because a power loss can change a file and keep its times. */
+const prepared = new Map<string, Prepared>()
+
+/** A plain copy of a smaller folder takes only a moment. */
+const large = { entries: 2000, bytes: 64 * 1024 * 1024 }
 
 /** Whether all files of a state are in the data folder. */
 export function isOccupant(stateDirectory: string, space: string): boolean {
@@ -48,14 +63,18 @@ export function isOccupant(stateDirectory: string, space: string): boolean {
 export async function occupy(stateDirectory: string, { space, keep }: Occupation, signal: AbortSignal): Promise<void> {
   if (fileHelper) return fileHelper.call('occupy', stateDirectory, { space, keep }, signal)
   const interrupted = findOccupant(stateDirectory)
-  if (interrupted !== undefined && interrupted.phase !== 'at') await move(stateDirectory, interrupted, signal)
+  if (interrupted?.phase === 'in' || interrupted?.phase === 'out') await move(stateDirectory, interrupted, signal)
+  else if (interrupted && interrupted.phase !== 'at') await continueSwap(stateDirectory, interrupted, signal)
   const before = findOccupant(stateDirectory)?.space
   // A crash can leave an outdated directory under the occupant's name.
   if (before !== undefined) await noLinks.remove(directoryOf(stateDirectory, before))
   if (before === space) return
   const data = dataFolderOf(stateDirectory)
   const hasFiles = (await findDirectory(stateDirectory, space)) !== undefined
-  if (before !== undefined && hasFiles && keep?.includes(before) === false) {
+  const swap = hasFiles ? await swapFor(stateDirectory, space, signal) : undefined
+  const isUnneeded = before !== undefined && hasFiles && keep?.includes(before) === false
+  if (before !== undefined && swap?.isNeeded) return swap.finish(isUnneeded ? undefined : before, signal)
+  if (isUnneeded) {
     // Delete first, because a failed migration may have filled the disk.
     for (const name of await entriesOf(data)) await noLinks.remove(inside(data, name))
     await noLinks.sync(data)
@@ -67,40 +86,88 @@ export async function occupy(stateDirectory: string, { space, keep }: Occupation
   await noLinks.makeFolder(data)
   if ((await entriesOf(data)).length > 0)
     throw new InstarError('StateDamaged', `The folder ${data} contains files that belong to no state: move them away.`)
-  await move(stateDirectory, { phase: 'in', space }, signal)
+  await (swap?.isNeeded ? swap.finish(undefined, signal) : move(stateDirectory, { phase: 'in', space }, signal))
+}
+
+/** Does most of a later `occupy` while the service runs. @throws InstarError DiskFull */
+export async function prepareReturn(
+  stateDirectory: string,
+  space: string,
+  signal: AbortSignal,
+  openFiles?: DirectoryCopyInit['openFiles']
+): Promise<void> {
+  if (fileHelper) return fileHelper.call('prepareReturn', stateDirectory, space, signal, openFiles)
+  await discardSnapshot(stateDirectory)
+  if (findOccupant(stateDirectory)?.phase !== 'at' || !existsSync(directoryOf(stateDirectory, space))) return
+  const swap = await new SnapshotSwap(stateDirectory, space, signal, openFiles).open()
+  if (swap.isNeeded) await swap.prepare()
+  prepared.set(stateDirectory, { swap, atMs: performance.now() })
+}
+
+async function swapFor(stateDirectory: string, space: string, signal: AbortSignal): Promise<SnapshotSwap> {
+  const { swap } = takePrepared(stateDirectory) ?? {}
+  if (swap?.space === space) return swap
+  await discardSnapshot(stateDirectory)
+  return new SnapshotSwap(stateDirectory, space, signal).open()
 }
 
 /**
- * Copies the data folder in advance, so that `takeSnapshot` has to copy only the later changes.
+ * Copies the data folder in advance, so that `takeSnapshot` has to copy only the later changes. A further call continues the same copy.
  *
- * @param isLive false in a rehearsal, whose files do not change and need not survive a power loss
+ * @param isLive false for the copy of a rehearsal, whose files do not change and need not survive a power loss
+ * @throws InstarError DiskFull
  */
 export async function prepareSnapshot(
   stateDirectory: string,
   isLive: boolean,
   signal: AbortSignal,
-  options?: Pick<DirectoryCopyInit, 'onProgress' | 'openFiles'>
-): Promise<void> {
+  options?: Pick<DirectoryCopyInit, 'onProgress' | 'openFiles' | 'isDurable' | 'isSuspended'>
+): Promise<CopiedRounds> {
   if (fileHelper) return fileHelper.call('prepareSnapshot', stateDirectory, isLive, signal, options)
-  if (findOccupant(stateDirectory) === undefined) return
-  const files = unfinishedFilesOf(stateDirectory)
-  await discardSnapshot(stateDirectory)
-  await noLinks.makeFolder(files)
-  const threads = isLive ? new CompareThreads() : undefined
-  const copy = new DirectoryCopy({
-    from: dataFolderOf(stateDirectory),
-    to: files,
-    signal,
-    isLive,
-    isDurable: isLive,
-    threads,
-    ...options
-  })
-  await copy.catchUp().catch((thrown: unknown) => {
-    threads?.close()
+  const how = { onProgress: undefined, openFiles: undefined, isDurable: isLive, isSuspended: false, ...options }
+  try {
+    const copy = await copyFor(stateDirectory, isLive, signal)
+    const [threads, base] = [how.isDurable ? new CompareThreads() : undefined, SnapshotBase.find(stateDirectory)]
+    takePrepared(stateDirectory)
+    prepared.set(stateDirectory, { copy, isLive, threads, atMs: performance.now() })
+    if (base !== undefined) await reserveRoomForSwap(stateDirectory)
+    return await copy.catchUp({ ...how, signal, threads, base })
+  } catch (thrown) {
+    await discardSnapshot(stateDirectory)
     throw thrown
-  })
-  prepared.set(stateDirectory, { copy, threads })
+  }
+}
+
+/** Returns the copy of the unfinished snapshot, or begins one. */
+async function copyFor(stateDirectory: string, isLive: boolean, signal: AbortSignal): Promise<DirectoryCopy> {
+  const [from, to] = [dataFolderOf(stateDirectory), unfinishedFilesOf(stateDirectory)]
+  const begun = prepared.get(stateDirectory)?.copy
+  if (begun !== undefined && existsSync(to)) return begun
+  await discardSnapshot(stateDirectory)
+  await noLinks.makeFolder(to)
+  return new DirectoryCopy({ from, to, signal, isLive, leavesRoom: true, base: SnapshotBase.find(stateDirectory) })
+}
+
+/** Whether the data is worth an overlay. The root of an image is one already. */
+export async function isLarge(directory: string): Promise<boolean> {
+  if (isRoot(basename(directory))) return false
+  return ((await sizeWithin(dataFolderOf(directory), { left: large.entries })) ?? Infinity) > large.bytes
+}
+
+/** Creates the data folder of a rehearsal for an overlay, whose top gets its owner and mode from that folder. */
+export async function makeUpperFolder(copy: string, real: string): Promise<void> {
+  if (fileHelper) return fileHelper.call('makeUpperFolder', copy, real)
+  await noLinks.makeFolder(dataFolderOf(copy))
+  await copyAccess(real, dataFolderOf(copy))
+}
+
+/** Returns the sizes of snapshots in bytes. A shared file counts only for the first one that has it. */
+export async function sizesOfSnapshots(stateDirectory: string, spaces: readonly string[]): Promise<number[]> {
+  if (fileHelper) return fileHelper.call('sizesOfSnapshots', stateDirectory, spaces)
+  const [sizes, seen] = [new Array<number>(), new Set<number>()]
+  for (const space of spaces)
+    sizes.push((await sizeWithin(directoryOf(stateDirectory, space), { left: Infinity }, seen)) ?? 0)
+  return sizes
 }
 
 /** Returns the size in bytes that a snapshot would have. */
@@ -110,19 +177,24 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
   return (await sizeOfFolder(data)) - (isInside(data, store) ? await sizeOfFolder(dirname(store)) : 0)
 }
 
-/** Deletes an unfinished snapshot. */
-export async function discardSnapshot(stateDirectory: string): Promise<void> {
-  forgetPrepared(stateDirectory)
-  if (fileHelper) return fileHelper.call('discardSnapshot', stateDirectory)
+/** Deletes an unfinished snapshot, and the work for a return. @param keptMs spares a snapshot that was prepared within this time */
+export async function discardSnapshot(stateDirectory: string, keptMs = 0): Promise<void> {
+  const { copy, atMs = 0 } = prepared.get(stateDirectory) ?? {}
+  if (copy !== undefined && performance.now() - atMs < keptMs) return
+  takePrepared(stateDirectory)
+  if (fileHelper) return fileHelper.call('discardSnapshot', stateDirectory, keptMs)
   await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
-  // A snapshot that was interrupted just before its end already has the occupant's name, which the next snapshot needs.
   const occupant = findOccupant(stateDirectory)
+  if (occupant === undefined || occupant.phase === 'at') await discardSwap(stateDirectory)
+  // A snapshot that was interrupted just before its end already has the occupant's name, which the next snapshot needs.
   if (occupant?.phase === 'at') await noLinks.remove(directoryOf(stateDirectory, occupant.space))
 }
 
-function forgetPrepared(stateDirectory: string): void {
-  prepared.get(stateDirectory)?.threads?.close()
+function takePrepared(stateDirectory: string): Prepared | undefined {
+  const found = prepared.get(stateDirectory)
+  found?.threads?.close()
   prepared.delete(stateDirectory)
+  return found
 }
 
 /** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
@@ -136,17 +208,15 @@ export async function takeSnapshot(
   const files = unfinishedFilesOf(stateDirectory)
   const kept = directoryOf(stateDirectory, from)
   try {
-    const begun = existsSync(files) ? prepared.get(stateDirectory)?.copy : undefined
-    if (begun === undefined) await discardSnapshot(stateDirectory)
-    for (const path of [files, dirname(kept)]) await noLinks.makeFolder(path)
-    const data = dataFolderOf(stateDirectory)
-    const copy = begun ?? new DirectoryCopy({ from: data, to: files, signal, isLive: true, isDurable: true })
-    await copy.finish({ signal, onProgress: undefined })
+    const copy = await copyFor(stateDirectory, true, signal)
+    await noLinks.makeFolder(dirname(kept))
+    await copy.finish({ signal, onProgress: undefined, isDurable: prepared.get(stateDirectory)?.isLive ?? true })
     await noLinks.rename(files, kept)
     await Promise.all([dirname(kept), storeOf(stateDirectory)].map(noLinks.sync))
     await setOccupant(stateDirectory, { phase: 'at', space: to })
     // The empty folder of the unfinished snapshot stays, because callers would wait while the disk frees it.
-    forgetPrepared(stateDirectory)
+    takePrepared(stateDirectory)
+    remember(stateDirectory, kept, copy.fingerprints.values())
   } catch (thrown) {
     await discardSnapshot(stateDirectory)
     throw thrown
@@ -184,7 +254,8 @@ export async function addedPaths(folder: string, snapshot: string, depth = 3): P
   return added
 }
 
-function unfinishedFilesOf(stateDirectory: string): string {
+/** Returns the folder of the snapshot that `prepareSnapshot` fills. */
+export function unfinishedFilesOf(stateDirectory: string): string {
   return join(storeOf(stateDirectory), 'snapshot', 'files')
 }
 
@@ -212,10 +283,9 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
     await noLinks.remove(complete)
   }
   for (const path of [to, from]) await noLinks.sync(path)
-  const parts = partsFileOf(stateDirectory, space)
-  if (phase === 'in' && existsSync(parts)) await noLinks.remove(parts).then(() => noLinks.sync(dirname(parts)))
-  await setOccupant(stateDirectory, { phase: phase === 'in' ? 'at' : 'gone', space })
-  if (phase === 'in') await noLinks.remove(own)
+  if (phase === 'out') return setOccupant(stateDirectory, { phase: 'gone', space })
+  await settleOccupant(stateDirectory, space)
+  await noLinks.remove(own)
 }
 
 /**
@@ -234,21 +304,4 @@ async function renameEntries(from: string, to: string, phase: Occupant['phase'])
     if (!(await isRenamed(inside(from, name), target))) isComplete = false
   }
   return isComplete
-}
-
-/** Renames an entry. Returns false if the target is on another file system. */
-async function isRenamed(source: Buffer, target: Buffer): Promise<boolean> {
-  const found = await lstat(source)
-  // Linux moves a directory to another parent only if the directory is writable.
-  const isProtected = found.isDirectory() && (found.mode & 0o200) === 0
-  if (isProtected) await noLinks.on(source, folder => chmod(folder, found.mode | 0o200))
-  let path = source
-  try {
-    await noLinks.rename(source, target)
-    path = target
-  } catch (error) {
-    if (errorCodeOf(error) !== 'EXDEV') throw error
-  }
-  if (isProtected) await noLinks.on(path, folder => chmod(folder, found.mode))
-  return path === target
 }

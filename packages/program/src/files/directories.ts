@@ -1,8 +1,8 @@
 // Says where the files of each state are (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every
 // other state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
 
-import { accessSync, constants, lstatSync } from 'node:fs'
-import { lstat, mkdir, readdir } from 'node:fs/promises'
+import { accessSync, constants, existsSync, lstatSync } from 'node:fs'
+import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { fileHelper, noLinks } from '@instar/disk'
@@ -18,7 +18,8 @@ export const partsFolder = 'parts'
 
 /** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
 export interface Occupant {
-  readonly phase: 'in' | 'at' | 'out' | 'gone'
+  /** The last two belong to swap-differences.ts. */
+  readonly phase: 'in' | 'at' | 'out' | 'gone' | 'gather' | 'place'
   readonly space: string
   /** Names the temporary folders of a move. It is random, so the service's files cannot have these names. */
   readonly move?: string | undefined
@@ -47,7 +48,8 @@ export function isDataFolderUnused(stateDirectory: string): boolean {
 /** Returns the occupant of the data folder, or `undefined` if there is none. */
 export function findOccupant(stateDirectory: string): Occupant | undefined {
   const [name = ''] = noLinks.list(join(stateDirectory, occupantFolder))
-  const [, phase, space, move] = /^(in|at|out)\.([0-9a-z]+(?:\.[0-9a-z]+)*)(?:-([0-9a-f]+))?$/.exec(name) ?? []
+  const [, phase, space, move] =
+    /^(in|at|out|gather|place)\.([0-9a-z]+(?:\.[0-9a-z]+)*)(?:-([0-9a-f]+))?$/.exec(name) ?? []
   return space === undefined ? undefined : { phase: phase as Occupant['phase'], space, move }
 }
 
@@ -63,6 +65,13 @@ export async function setOccupant(stateDirectory: string, { phase, space, move }
   await (before === undefined ? noLinks.create(path) : noLinks.rename(join(record, before), path))
   await noLinks.sync(record)
   if (before === undefined) await noLinks.sync(stateDirectory)
+}
+
+/** Records that all files of a state have arrived in the data folder. */
+export async function settleOccupant(stateDirectory: string, space: string): Promise<void> {
+  const parts = partsFileOf(stateDirectory, space)
+  if (existsSync(parts)) await noLinks.remove(parts).then(() => noLinks.sync(dirname(parts)))
+  await setOccupant(stateDirectory, { phase: 'at', space })
 }
 
 /** Returns the path of a state's files while it is not the occupant. Validates the state's name to prevent path traversal. */
@@ -137,15 +146,19 @@ export async function setFilesAside(stateDirectory: string, space: string, versi
   await noLinks.sync(dirname(path))
 }
 
-/** Deletes the directories and the lists of parts of all states that are not `named`. Ends early when `signal` aborts. */
-export async function deleteOtherDirectories(
-  stateDirectory: string,
-  named: ReadonlySet<string>,
-  signal: AbortSignal
-): Promise<void> {
-  for (const parent of [join(storeOf(stateDirectory), folder), join(stateDirectory, partsFolder)])
-    for (const space of noLinks.list(parent)) {
-      if (signal.aborted) return
-      if (!named.has(space)) await noLinks.remove(join(parent, space))
-    }
+/** Renames an entry. Returns false if the target is on another file system. */
+export async function isRenamed(source: Buffer, target: Buffer): Promise<boolean> {
+  const found = lstatSync(source)
+  // Linux moves a directory to another parent only if the directory is writable.
+  const isProtected = found.isDirectory() && (found.mode & 0o200) === 0
+  if (isProtected) await noLinks.on(source, folder => chmod(folder, found.mode | 0o200))
+  let path = source
+  try {
+    await noLinks.rename(source, target)
+    path = target
+  } catch (error) {
+    if (errorCodeOf(error) !== 'EXDEV') throw error
+  }
+  if (isProtected) await noLinks.on(path, folder => chmod(folder, found.mode))
+  return path === target
 }

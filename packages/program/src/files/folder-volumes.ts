@@ -12,24 +12,24 @@ import { randomBytes } from 'node:crypto'
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
-import { freeBytes, isInside, noLinks, scratchSuffix, spareBytes, type DataPaths } from '@instar/disk'
+import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
 import { isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listSetAside, type SetAside } from '@instar/simulator-runtime/host'
 import { bind, boundFolders, dataFolderOf, findBinding, mountPointOf, storeOf } from './binding.js'
-import { DirectoryCopy } from './copy-directory.js'
 import {
   discardSnapshot,
   isOccupant,
   occupy,
+  prepareReturn,
   prepareSnapshot,
-  sizeOfData,
   takeSnapshot,
   type Occupation
 } from './data-folder.js'
 import { directoryOf, findOccupant, isClosed, isOfService, partsFileOf, setOccupant } from './directories.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 import type { OpenFiles } from './scan-directory.js'
+import { deleteSnapshot } from './snapshot-base.js'
 
 type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
 
@@ -92,6 +92,12 @@ export class FolderVolumes {
   /** Lists the volumes and roots of a program that neither its authors nor the operator keep. */
   rolledBack(program: Declared): string[] {
     return volumesOf(withKept(program, this.#config()), 'rolled back')
+  }
+
+  /** Lists the folders of a program that only the operator keeps. */
+  markedKept(program: Declared): VolumeMount[] {
+    const names = foldersOf(program, 'rolled back').filter(name => !this.rolledBack(program).includes(name))
+    return this.mountsOf(program).filter(each => names.includes(each.name))
   }
 
   /** Lists the folders of the peer, of its volumes and of its keys. */
@@ -197,30 +203,29 @@ export class FolderVolumes {
     await this.#settleUnused([program])
     for (const name of this.rolledBack(program)) {
       const directory = this.directoryOf(name)
-      await assertRoomForCopy(directory)
       if (ownerOf(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
       // A process sees the files of its root with other inode numbers.
       await prepareSnapshot(directory, !this.#isCopy, signal, isRoot(name) ? {} : { openFiles })
     }
   }
 
-  /** Deletes the results of `prepareSnapshots`. */
-  async discardSnapshots(): Promise<void> {
-    for (const name of this.#names()) await discardSnapshot(this.directoryOf(name))
+  /** Does most of a later `restore` while the program runs. @throws InstarError DiskFull */
+  async prepareRestore(space: string, signal: AbortSignal, openFiles: OpenFiles): Promise<void> {
+    for (const name of this.#names().filter(each => !this.isMarkedKept(each)))
+      await prepareReturn(this.directoryOf(name), space, signal, isRoot(name) ? undefined : openFiles)
   }
 
-  /** Returns copies for a rehearsal of these programs, each on its own disk. The caller runs their rounds. @throws InstarError DiskFull */
-  async beginCopy(programs: readonly Declared[], signal: AbortSignal): Promise<DirectoryCopy[]> {
+  /** Lists the directories of all volumes. */
+  directories(): string[] {
+    return this.#names().map(name => this.directoryOf(name))
+  }
+
+  /** Lists the volumes that a rehearsal of these programs must copy, with the directories of both. Each copy lies on its own disk. */
+  async beginCopy(programs: readonly Declared[]): Promise<Array<{ name: string; real: string; copy: string }>> {
     await this.discardCopy()
     await this.#settleUnused(programs)
-    const copies = []
-    for (const name of new Set(programs.flatMap(each => this.rolledBack(each)))) {
-      const [from, to] = [dataFolderOf(this.#realOf(name)), dataFolderOf(this.#copyOf(name))]
-      await assertRoomForCopy(this.#realOf(name))
-      await noLinks.makeFolder(to)
-      copies.push(new DirectoryCopy({ from, to, signal, isLive: true }))
-    }
-    return copies
+    const names = new Set(programs.flatMap(each => this.rolledBack(each)))
+    return Array.from(names, name => ({ name, real: this.#realOf(name), copy: this.#copyOf(name) }))
   }
 
   /** Deletes the results of `beginCopy`. */
@@ -239,7 +244,7 @@ export class FolderVolumes {
         const version = space.startsWith(loose)
           ? space.split('.')[1]
           : listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
-        if (version === undefined) await noLinks.remove(directoryOf(directory, space))
+        if (version === undefined) await deleteSnapshot(directory, directoryOf(directory, space))
         else {
           await noLinks.makeFolder(join(store, 'aside'))
           await noLinks.rename(directoryOf(directory, space), join(store, 'aside', `version-${version}.${space}`))
@@ -394,7 +399,8 @@ async function loosen(directory: string, version: number): Promise<void> {
 }
 
 function hasSnapshot(directory: string, space: string): boolean {
-  return !isOccupant(directory, space) && existsSync(directoryOf(directory, space))
+  const isArriving = findOccupant(directory)?.space === space
+  return !isOccupant(directory, space) && (isArriving || existsSync(directoryOf(directory, space)))
 }
 
 function hasFiles(folder: string): boolean {
@@ -407,15 +413,4 @@ function mayHaveFiles(state: string, space: string): boolean {
   if (existsSync(partsFileOf(state, space))) return true
   // The host may move the files between two looks, and their disk may be missing.
   return isInFolder() || existsSync(path) || isInFolder() || !existsSync(dirname(path))
-}
-
-async function assertRoomForCopy(directory: string): Promise<void> {
-  const store = storeOf(directory)
-  const [free, needed] = [await freeBytes(store), (await sizeOfData(directory)) + (await spareBytes(store))]
-  if (free >= needed) return
-  throw new InstarError(
-    'DiskFull',
-    `A copy of ${dataFolderOf(directory)} needs ${sizeWords(needed)}, but the disk that holds ${store} has ${sizeWords(free)} free: free some space, or mark a volume of media as kept with \`instar service config --set kept.<volume>=yes\`.`,
-    { detail: { path: store } }
-  )
 }

@@ -2,7 +2,7 @@
 //
 // An entry counts as unchanged if its inode, size and change time (ctime) are the same. No process can set the change time. Four things can
 // still hide a write, and each has a defence:
-// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes each file before reading it. The flush makes
+// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes an open file before reading it. The flush makes
 //   the next write a first write again.
 // - That works only on some file systems. On all others, every file is `unsure`.
 // - The time is coarse. So an entry that has only just changed is `unsure`.
@@ -14,13 +14,13 @@
 
 import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { errorCodeOf, InstarError } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import { extendedAttributesOf, whyNotRestorable } from './attributes.js'
 import { isOfService } from './directories.js'
 import { isWhiteout } from './roots.js'
 
-/** Returns the inode numbers of all files that the service has open or mapped, or undefined if they are unknown. */
+/** Returns the inode numbers of all files that the service has open or mapped for writing, or undefined if they are unknown. */
 export type OpenFiles = () => Promise<ReadonlySet<number> | undefined>
 
 /** One entry, as it was before anything has read its contents. */
@@ -28,8 +28,12 @@ export interface Entry {
   /** It begins with a slash, which stands for the scanned directory. */
   readonly path: string
   readonly stats: Stats
-  /** The first letter is the kind: directory, file, link, whiteout or hard link. */
+  /** The first letter is the kind: directory, file, link, whiteout, hard link, or `x` for any other. */
   readonly mark: string
+  /** False if the service surely could not write to the file. */
+  readonly mayBeOpen?: boolean
+  /** Whether each later change gives the file another mark, also after the service has started again. */
+  readonly isFinal?: boolean
 }
 
 interface Scanned extends Entry {
@@ -43,6 +47,8 @@ interface ScanInit {
   readonly from: string
   readonly isLive: boolean
   readonly openFiles: OpenFiles | undefined
+  /** If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
+  readonly enters?: (path: string) => boolean
   /** Runs after each part of the work. */
   readonly rest: () => Promise<void>
   /** Gets the error of one entry. If it returns, the scan goes on without that entry. */
@@ -77,6 +83,8 @@ export class DirectoryScan {
   #steps = 0
   /** Whether the last scan was on a local file system whose times show all changes. */
   hasGoodTimes = false
+  /** The files that were open for writing at the last scan, if they are known. */
+  open: ReadonlySet<number> | undefined
 
   constructor(init: ScanInit) {
     this.#init = init
@@ -89,7 +97,7 @@ export class DirectoryScan {
     this.hasGoodTimes = hasGoodTimes
     // A write that has begun before this time either has ended, or its file is among the open ones.
     const begunMs = Date.now()
-    const open = isLast || !hasGoodTimes ? undefined : await openFiles?.()
+    const open = (this.open = isLast ? undefined : await openFiles?.())
     const root = statSync(toBytes(from))
     const round: Round = { isLast, begunMs, hasGoodTimes, open, root, found: new Map(), firstNames: new Map() }
     await this.#scanFolder(round, { path: '', stats: root, mark: '', source: undefined })
@@ -134,7 +142,7 @@ export class DirectoryScan {
 
   /** Returns undefined for a socket or a pipe. */
   #describe(round: Round, path: string, pinned: Buffer): Scanned | undefined {
-    const { from, isLive } = this.#init
+    const { from, isLive, enters } = this.#init
     const stats = lstatSync(pinned)
     const { dev, ino, size, ctimeMs, mode, uid, gid, nlink } = stats
     const isSure = round.hasGoodTimes && (round.isLast || isSettled(stats, round))
@@ -142,15 +150,19 @@ export class DirectoryScan {
       path,
       stats,
       mark,
+      mayBeOpen: isLive && !round.isLast && round.open?.has(ino) !== false,
+      isFinal: isSure && round.begunMs - ctimeMs >= (ctimeMs % 1000 === 0 ? recentMs : coarseMs),
       source: isLasting ? toArgument(from + path) : undefined
     })
     if (stats.isSymbolicLink()) return entry(`l${readlinkSync(pinned, 'latin1')}`)
     if (stats.isDirectory()) {
-      const flaw = isLive ? whyNotRestorable(toBytes(from + path), stats, round.root) : undefined
+      const flaw = isLive || enters ? whyNotRestorable(toBytes(from + path), stats, round.root) : undefined
+      const isShut = flaw !== undefined || ((mode & 0o100) === 0 && process.geteuid?.() !== 0)
+      if (enters && dev === round.root.dev && (isShut || !enters(path))) return entry('x')
       if (flaw !== undefined) throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
       return entry(`d${mode} ${uid} ${gid} ${[...extendedAttributesOf(toBytes(from + path))].join()}`)
     }
-    if (!stats.isFile() && !isWhiteout(stats)) return undefined
+    if (!stats.isFile() && !isWhiteout(stats)) return enters && entry('x')
     const inode = `${dev} ${ino} ${size} ${ctimeMs}`
     const first = round.firstNames.get(inode)
     if (first !== undefined) return entry(`h${first}`, false)
@@ -163,6 +175,16 @@ export class DirectoryScan {
 /** Converts a path with one character per byte. */
 export function toBytes(path: string): Buffer {
   return Buffer.from(path, 'latin1')
+}
+
+/** Gives a path one character per byte. */
+export function fromText(path: string): string {
+  return Buffer.from(path).toString('latin1')
+}
+
+/** Whether an error can mean that the running service has just deleted or replaced an entry. */
+export function isReplaced(error: unknown): boolean {
+  return ['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL', 'ELOOP'].includes(errorCodeOf(error))
 }
 
 /** A string takes less memory than a buffer, but Node encodes it as UTF-8. */

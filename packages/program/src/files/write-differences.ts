@@ -11,7 +11,7 @@ import { Worker } from 'node:worker_threads'
 import { syncPath } from '@instar/disk'
 import { compareParts, skipRest, type Comparison } from './compare-parts.js'
 
-interface Differences {
+export interface Differences {
   readonly source: Buffer
   readonly target: Buffer
   /** The size that the target gets. */

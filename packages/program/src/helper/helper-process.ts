@@ -9,6 +9,7 @@ import { syncTree } from '../files/directories.js'
 import * as imageFiles from '../files/image-files.js'
 import * as owners from '../files/owners.js'
 import { writtenFilesIn } from '../files/roots.js'
+import { loadFingerprints, saveFingerprints } from '../files/snapshot-base.js'
 import { writeClaim } from '../files/stamp.js'
 import { Channel, type Message } from './channel.js'
 
@@ -18,13 +19,13 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
   const copy = isFirst ? new DirectoryCopy(init) : copies.get(id)
   if (copy === undefined) throw new Error('the helper for files has ended during a copy')
   copies.set(id, copy)
-  return { ms: await copy[step](init), size: copy.size }
+  return copy[step](init)
 }
 
 const channel = new Channel(message => process.send?.(message), {
   ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners },
   ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
-  ...{ continueCopy, forgetCopy: (id: string) => copies.delete(id) }
+  ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }
 })
 process.on('message', (message: Message) => channel.receive(message))
 // A service manager may signal all processes, while the peer still needs its helper.

@@ -145,7 +145,10 @@ function diskNeed(
   progress: VersionProgress
 ): number {
   if (!buildsState(upgrade, step)) return spareDiskBytes
-  const reckoned = Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
+  // A snapshot shares files with earlier ones, and checks its own room.
+  const reckoned = traitsOf(upgrade).takesSnapshot
+    ? 0
+    : Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
   const built = rehearsalOf(state, progress)?.diskBytes ?? reckoned
   return Math.max(built, upgrade.needs?.diskBytes ?? 0) * statesAtOnce(state, progress.version) + spareDiskBytes
 }

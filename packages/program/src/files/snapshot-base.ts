@@ -1,0 +1,154 @@
+// A snapshot shares its unchanged files with the newest earlier one, its *base*, through hard links (decision 36). Only snapshots share
+// files, and a shared file never changes.
+//
+// The peer remembers a fingerprint of each path with its mark (scan-directory.ts), so it need not read an unchanged file. A power loss can
+// change a file and keep its mark. So the fingerprints survive only a clean stop, and without them the peer compares contents.
+
+import { hash } from 'node:crypto'
+import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
+import { statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fileHelper, maybeSyncFileSystem, noLinks, replaceFile } from '@instar/disk'
+import { extendedAttributesOf } from './attributes.js'
+import { dataFolderOf, storeOf } from './binding.js'
+import { hasSameContent } from './compare-folders.js'
+import { partsFolder } from './directories.js'
+import { fromText, toBytes, type Entry } from './scan-directory.js'
+
+/** The fingerprints for each state directory. The first one stands for the snapshot that they describe. */
+const remembered = new Map<string, Float64Array>()
+
+/** Returns a number that stays the same for as long as a file does. */
+export function fingerprintOf({ path, mark }: Pick<Entry, 'path' | 'mark'>): number {
+  return Number.parseInt(hash('sha256', mark + path).slice(0, 13), 16)
+}
+
+/** A snapshot with which the files of the data folder are compared. */
+export class SnapshotBase {
+  /** Its path, with one character per byte. */
+  readonly path: string
+  readonly #known: ReadonlySet<number>
+  readonly #all: readonly string[]
+
+  constructor(directory: string, snapshot: string) {
+    this.path = fromText(snapshot)
+    this.#known = new Set(isRemembered(directory, snapshot) ? remembered.get(directory) : [])
+    this.#all = snapshotsOf(directory).map(fromText)
+  }
+
+  /** Returns the newest snapshot, unless there is none. */
+  static find(directory: string): SnapshotBase | undefined {
+    const [newest] = snapshotsOf(directory)
+    return newest === undefined ? undefined : new SnapshotBase(directory, newest)
+  }
+
+  /** Whether the fingerprint of a file proves that it equals `kept`, which the snapshot has at its path. */
+  knows(fingerprint: number, stats: Stats, kept: Stats): boolean {
+    return this.#known.has(fingerprint) && looksEqual(stats, kept)
+  }
+
+  /** Finds that out by reading both files. @param rest runs after each part of the work */
+  async equals({ path, stats }: Entry, source: Buffer, kept: Stats, rest: () => Promise<void>): Promise<boolean> {
+    if (!looksEqual(stats, kept) || stats.uid !== kept.uid || stats.gid !== kept.gid) return false
+    const target = toBytes(this.path + path)
+    if ([...extendedAttributesOf(source)].join() !== [...extendedAttributesOf(target)].join()) return false
+    return noLinks.on(source, one => noLinks.on(target, other => hasSameContent(one, other, rest)))
+  }
+
+  /** Whether a file has more names than the snapshots explain. A rollback keeps hard links to other folders, which can change the file. */
+  hasOtherNames({ path, stats }: Entry, kept: Stats): boolean {
+    const holders = this.#all.map(each => toBytes(each + path)).filter(each => existsSync(each))
+    return kept.nlink > stats.nlink * holders.filter(each => lstatSync(each).ino === kept.ino).length
+  }
+}
+
+/** Notes which files of the data folder a snapshot has. */
+export function remember(directory: string, snapshot: string, fingerprints: Iterable<number>): void {
+  for (const each of remembered.keys()) if (!existsSync(each)) remembered.delete(each)
+  remembered.set(directory, new Float64Array([identityOf(snapshot), ...fingerprints]))
+}
+
+/** Stores the fingerprints for the next start. No service may run any more. */
+export async function saveFingerprints(directory: string): Promise<void> {
+  if (fileHelper) return fileHelper.call('saveFingerprints', directory)
+  const bytes = new Uint8Array(remembered.get(directory)?.buffer ?? new ArrayBuffer(0))
+  if (bytes.length > 0 && (await maybeSyncFileSystem(dataFolderOf(directory))))
+    await noLinks.at(join(directory, 'fingerprints'), path => replaceFile(path.toString(), bytes, 0o600))
+}
+
+/** Reads the stored fingerprints, and deletes their file. Call it before a service runs. */
+export async function loadFingerprints(directory: string): Promise<void> {
+  const path = join(directory, 'fingerprints')
+  if (!existsSync(path)) return
+  if (fileHelper) return fileHelper.call('loadFingerprints', directory)
+  const found = lstatSync(path)
+  // A host could have made any entry with this name.
+  if (found.isFile() && found.size % 8 === 0 && found.size < 2 ** 26)
+    remembered.set(directory, new Float64Array(new Uint8Array(noLinks.on(path, file => readFileSync(file))).buffer))
+  await noLinks.remove(path)
+  await noLinks.sync(directory)
+}
+
+/** Deletes a snapshot that no state needs. The newest one stays as the folder `base`, if the disk has room. */
+export async function deleteSnapshot(directory: string, snapshot: string): Promise<void> {
+  if (snapshotsOf(directory)[0] !== snapshot || !(await hasRoom(directory))) return noLinks.remove(snapshot)
+  await noLinks.remove(baseOf(directory))
+  await noLinks.rename(snapshot, baseOf(directory))
+}
+
+/** Deletes the folder `base` if a newer snapshot exists, if the disk has no room, or if it is not wanted. */
+export async function maybeDeleteBase(directory: string, isWanted = true): Promise<void> {
+  const base = baseOf(directory)
+  if (!isWanted || snapshotsOf(directory)[0] !== base || !(await hasRoom(directory))) await noLinks.remove(base)
+}
+
+/** Deletes the snapshots and the lists of parts of all states that are not `named`. Ends early when `signal` aborts. */
+export async function deleteOtherDirectories(
+  stateDirectory: string,
+  named: ReadonlySet<string>,
+  signal: AbortSignal
+): Promise<void> {
+  for (const parent of [join(storeOf(stateDirectory), 'files'), join(stateDirectory, partsFolder)])
+    for (const space of noLinks.list(parent)) {
+      if (signal.aborted) return
+      if (!named.has(space)) await deleteSnapshot(stateDirectory, join(parent, space))
+    }
+}
+
+/** Whether a tenth of the disk with the snapshots is free. */
+export async function hasRoom(directory: string): Promise<boolean> {
+  const { bavail, blocks } = await statfs(storeOf(directory))
+  return bavail >= blocks / 10
+}
+
+function baseOf(directory: string): string {
+  return join(storeOf(directory), 'base')
+}
+
+/** Lists all complete snapshots. Those that have most recently matched the data come first. */
+function snapshotsOf(directory: string): string[] {
+  const parents = ['files', 'aside'].map(name => join(storeOf(directory), name))
+  const paths = [baseOf(directory), ...parents.flatMap(parent => noLinks.list(parent).map(name => join(parent, name)))]
+  const found = paths.flatMap(path => {
+    const stats = lstatSync(path, { throwIfNoEntry: false })
+    // Only a rename changes a snapshot, and that leaves its modification time alone.
+    return stats?.isDirectory() === true ? { path, ms: stats.mtimeMs } : []
+  })
+  return found.sort((a, b) => b.ms - a.ms).map(each => each.path)
+}
+
+function isRemembered(directory: string, snapshot: string): boolean {
+  return remembered.get(directory)?.[0] === identityOf(snapshot)
+}
+
+function identityOf(snapshot: string): number {
+  const { ino, mtimeMs } = lstatSync(snapshot)
+  return fingerprintOf({ path: '', mark: `${ino} ${mtimeMs}` })
+}
+
+function looksEqual(stats: Stats, kept: Stats): boolean {
+  // Larger inode numbers are rounded, so different files could seem to be one.
+  if (!stats.isFile() || !Number.isSafeInteger(kept.ino) || (stats.ino === kept.ino && stats.dev === kept.dev))
+    return false
+  return stats.mode === kept.mode && stats.size === kept.size && Math.abs(stats.mtimeMs - kept.mtimeMs) <= 0.002
+}

@@ -1,0 +1,337 @@
+// Returns to a snapshot that shares files with others. Such files must never enter the data folder. So equal entries stay where they are,
+// and the others change places. The snapshot's folder then holds the state that was in the data folder.
+//
+// 1. A comparison lists the differing paths, and copies the shared files among them. Most of it runs while the service does.
+// 2. `gather`: both sides move those entries into a folder at their top. The copies replace the shared files there.
+// 3. `place`: the two folders change sides, and their entries move to their paths.
+//
+// Steps 2 and 3 are phases of the occupant, and can be repeated after a crash. Paths are strings with one character per byte here.
+
+import { randomBytes } from 'node:crypto'
+import { existsSync, linkSync, lstatSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { chmod } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { errorCodeOf, invariant } from '@instar/core'
+import { noLinks, syncTree } from '@instar/disk'
+import pLimit from 'p-limit'
+import { copyAccess, copyAttributes, unlessForeign } from './attributes.js'
+import { dataFolderOf, storeOf } from './binding.js'
+import { DirectoryCopy } from './copy-directory.js'
+import { assertRoomFor, copyContents } from './copy-file.js'
+import { directoryOf, isRenamed, makeDirectory, setOccupant, settleOccupant, type Occupant } from './directories.js'
+import { DirectoryScan, fromText, isReplaced, toBytes, type Entry, type OpenFiles } from './scan-directory.js'
+import { fingerprintOf, remember, SnapshotBase } from './snapshot-base.js'
+
+type Entries = ReadonlyMap<string, Entry>
+
+interface Differences {
+  /** The topmost paths that differ. Their numbers in this list are their names while they are gathered. */
+  readonly moved: string[]
+  /** The folders that differ only in their attributes. */
+  readonly folders: string[]
+  /** The gathered names of the shared files, each with the name of its copy. */
+  readonly copied: Array<[string, number]>
+}
+
+/** Disk space that a swap frees first, so that it can write its plan on a full disk. */
+const reserveBytes = 128 * 1024
+
+/** Creates that reserve, unless it exists. */
+export async function reserveRoomForSwap(directory: string): Promise<void> {
+  const path = join(storeOf(directory), 'reserve')
+  if (!existsSync(path)) await noLinks.create(path, randomBytes(reserveBytes / 2).toString('hex'))
+}
+
+/** Deletes the copies of a comparison. No swap may be unfinished. */
+export function discardSwap(directory: string): Promise<void> {
+  return noLinks.remove(workFolderOf(directory))
+}
+
+/** Compares the data folder with the snapshot of one state. Neither may get another state meanwhile. */
+export class SnapshotSwap {
+  readonly space: string
+  readonly #directory: string
+  readonly #data: string
+  readonly #base: SnapshotBase
+  readonly #scan: DirectoryScan
+  /** A scan returns the same object for an unchanged entry. */
+  readonly #equal = new WeakSet<Entry>()
+  readonly #fingerprints = new Map<string, number>()
+  readonly #copied = new Set<number>()
+  #kept: Entries = new Map()
+  #names: ReadonlyMap<number, Entry[]> = new Map()
+  #signal: AbortSignal
+
+  constructor(directory: string, space: string, signal: AbortSignal, openFiles?: OpenFiles) {
+    this.space = space
+    this.#directory = directory
+    this.#signal = signal
+    this.#data = fromText(dataFolderOf(directory))
+    this.#base = new SnapshotBase(directory, directoryOf(directory, space))
+    const enters = (path: string): boolean => isFolder(this.#kept.get(path))
+    this.#scan = new DirectoryScan({ from: this.#data, isLive: true, openFiles, enters, rest: this.#rest, onError })
+  }
+
+  /** Reads the snapshot. Call it first. */
+  async open(): Promise<this> {
+    const init = { from: this.#base.path, isLive: false, openFiles: undefined, rest: this.#rest, onError }
+    this.#kept = await new DirectoryScan({ ...init, enters: () => true }).next(true)
+    this.#names = namesByInode(this.#kept)
+    return this
+  }
+
+  /** False if the snapshot shares nothing, and can simply move into the data folder. */
+  get isNeeded(): boolean {
+    return [...this.#kept.values()].some(each => this.#isShared(each))
+  }
+
+  /** Does most of the work while the service runs. @throws InstarError DiskFull */
+  async prepare(): Promise<void> {
+    await this.#copy(await this.#compare(false))
+  }
+
+  /** Makes the swap. @param before the state in the data folder, if it is still needed @throws InstarError DiskFull */
+  async finish(before: string | undefined, signal: AbortSignal): Promise<void> {
+    this.#signal = signal
+    const [directory, move, differences] = [this.#directory, randomBytes(8).toString('hex'), await this.#compare(true)]
+    const [work, to] = [workFolderOf(directory), before ?? `unused.${move}`]
+    // Delete first, because a failed migration may have filled the disk.
+    for (const path of before === undefined ? differences.moved : [])
+      await inOpenFolder(this.#data + path, noLinks.remove)
+    await noLinks.remove(join(storeOf(directory), 'reserve'))
+    await this.#copy(differences)
+    await noLinks.create(join(work, move), JSON.stringify({ ...differences, to }))
+    // This empty folder says that the state has files.
+    await syncAll([join(work, move), work, dirname(work), dirname(await makeDirectory(directory, to))])
+    const occupant = { phase: 'gather', space: this.space, move } as const
+    await setOccupant(directory, occupant)
+    await continueSwap(directory, occupant, signal)
+    remember(directory, directoryOf(directory, to), this.#fingerprints.values())
+  }
+
+  async #compare(isLast: boolean): Promise<Differences> {
+    const found = await this.#scan.next(isLast)
+    const names = namesByInode(found)
+    const { moved, folders, copied }: Differences = { moved: [], folders: [], copied: [] }
+    for (const entry of found.values()) {
+      if (this.#equal.has(entry)) continue
+      const [kept, all = [entry]] = [this.#kept.get(entry.path), names.get(entry.stats.ino)]
+      // All names of a file stay or move together.
+      const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(onError))
+      if (isEqual === true) for (const each of all) this.#equal.add(each)
+      else (isFolder(entry) && isFolder(kept) ? folders : moved).push(entry.path)
+    }
+    const gathered = new Map(moved.map((path, i) => [path, `${i}`]))
+    for (const path of [...this.#kept.keys()].filter(each => !found.has(each))) {
+      const above = gathered.get(dirname(path))
+      gathered.set(path, above === undefined ? `${moved.push(path) - 1}` : `${above}/${basename(path)}`)
+    }
+    for (const [path, name] of gathered) {
+      const kept = this.#kept.get(path)
+      if (kept !== undefined && this.#isShared(kept)) copied.push([name, kept.stats.ino])
+      this.#fingerprints.delete(path)
+    }
+    return { moved, folders, copied }
+  }
+
+  async #isEqual(entry: Entry, names: readonly Entry[]): Promise<boolean> {
+    const [{ path, stats, mark }, kept] = [entry, this.#kept.get(entry.path)]
+    if (kept === undefined) return false
+    if (!stats.isFile())
+      return /^[dl]/.test(mark) && mark === kept.mark && stats.uid === kept.stats.uid && stats.gid === kept.stats.gid
+    const keptNames = this.#names.get(kept.stats.ino) ?? [kept]
+    if (
+      keptNames.length !== names.length ||
+      names.some(each => this.#kept.get(each.path)?.stats.ino !== kept.stats.ino)
+    )
+      return false
+    const [fingerprint, source] = [fingerprintOf(entry), toBytes(this.#data + path)]
+    if (!this.#base.knows(fingerprint, stats, kept.stats)) {
+      // It is quicker to move an unshared file than to read it.
+      if (!this.#isShared(kept) || stats.nlink !== names.length) return false
+      if (entry.mayBeOpen) await noLinks.sync(source)
+      if (!(await this.#base.equals(entry, source, kept.stats, this.#rest))) return false
+      await noLinks.sync(source)
+    }
+    if (entry.isFinal) this.#fingerprints.set(path, fingerprint)
+    return true
+  }
+
+  async #copy({ copied }: Differences): Promise<void> {
+    const work = workFolderOf(this.#directory)
+    const inodes = [...new Set(copied.map(([, inode]) => inode))].filter(each => !this.#copied.has(each))
+    const entries = inodes.flatMap(each => this.#names.get(each)?.[0] ?? [])
+    await noLinks.makeFolder(join(work, 'copies'))
+    if (entries.length === 0) return
+    await assertRoomFor(entries, directoryOf(this.#directory, this.space), work, 0)
+    const how = { isNew: true, isUrgent: false, isDurable: true, rest: this.#rest }
+    const targets = []
+    for (const { path, stats } of entries) {
+      const [source, target] = [toBytes(this.#base.path + path), Buffer.from(`${work}/copies/${stats.ino}`)]
+      await noLinks.on(source, file => copyContents(file, stats, target, how))
+      await copyAttributes(source, stats, target)
+      targets.push(target)
+    }
+    await (this.#copied.size === 0 ? syncTree(work) : syncAll([...targets, join(work, 'copies')]))
+    for (const each of inodes) this.#copied.add(each)
+  }
+
+  #isShared({ stats }: Entry): boolean {
+    return stats.isFile() && stats.nlink > (this.#names.get(stats.ino)?.length ?? 1)
+  }
+
+  readonly #rest = async (): Promise<void> => {
+    await nextTurn()
+    this.#signal.throwIfAborted()
+  }
+}
+
+/** Runs the steps 2 and 3, or the rest of them. */
+export async function continueSwap(directory: string, occupant: Occupant, signal: AbortSignal): Promise<void> {
+  const { phase, space, move = '' } = occupant
+  const [data, snapshot, work] = [dataFolderOf(directory), directoryOf(directory, space), workFolderOf(directory)]
+  const [leaving, coming] = [`.instar-leaving-${move}`, `.instar-coming-${move}`]
+  const plan = JSON.parse(noLinks.on(join(work, move), file => readFileSync(file, 'utf8'))) as Differences & {
+    to: string
+  }
+  if (phase === 'gather') {
+    const changed = [...(await gather(data, leaving, plan)), ...(await gather(snapshot, leaving, plan))]
+    for (const [name, copy] of plan.copied) {
+      const path = `${fromText(snapshot)}/${leaving}/${name}`
+      const replace = (target: Buffer): void => {
+        rmSync(target, { force: true })
+        noLinks.at(`${work}/copies/${copy}`, source => linkSync(source, target))
+      }
+      await inOpenFolder(path, file => noLinks.at(file, replace))
+      changed.push(dirname(path))
+    }
+    await syncAll([...new Set(changed)].map(toBytes))
+    await setOccupant(directory, { phase: 'place', space, move })
+  }
+  if (existsSync(snapshot)) {
+    await noLinks.remove(join(work, 'copies'))
+    await cross(join(data, leaving), join(snapshot, coming), signal)
+    await cross(join(snapshot, leaving), join(data, coming), signal)
+    const changed = [...(await place(data, coming, plan)), ...(await place(snapshot, coming, plan))]
+    await syncAll([...new Set(changed)].map(toBytes))
+    for (const root of [data, snapshot]) await noLinks.remove(join(root, coming))
+    await syncAll([data, snapshot])
+    await noLinks.rename(snapshot, directoryOf(directory, plan.to))
+  }
+  await noLinks.sync(dirname(snapshot))
+  await settleOccupant(directory, space)
+  await discardSwap(directory)
+}
+
+/** Returns the folders that need a sync. */
+async function gather(root: string, name: string, { moved, folders }: Differences): Promise<string[]> {
+  const [top, into] = [fromText(root), fromText(join(root, name))]
+  await noLinks.makeFolder(join(root, name))
+  await copyAccess(root, join(root, name))
+  for (const [i, path] of folders.entries()) {
+    await noLinks.makeFolder(join(root, name, `folder${i}`))
+    await copyFolderAttributes(below(top, path), `${into}/folder${i}`)
+  }
+  for (const [i, path] of moved.entries())
+    if (exists(below(top, path)) && !exists(`${into}/${i}`))
+      await inOpenFolder(below(top, path), entry => moveEntry(entry, toBytes(`${into}/${i}`)))
+  return [top, into, ...folders.map((_, i) => `${into}/folder${i}`)]
+}
+
+/** Moves a folder to the other side. Between file systems, it is copied. */
+async function cross(from: string, to: string, signal: AbortSignal): Promise<void> {
+  if (!existsSync(from) || (!existsSync(to) && (await isRenamed(Buffer.from(from), Buffer.from(to))))) return
+  if (!existsSync(to)) {
+    await noLinks.remove(`${to}.new`)
+    await noLinks.makeFolder(`${to}.new`)
+    await new DirectoryCopy({ from, to: `${to}.new`, signal, isDurable: true }).finish()
+    await noLinks.rename(`${to}.new`, to)
+  }
+  await noLinks.sync(dirname(to))
+  await noLinks.remove(from)
+  await noLinks.sync(dirname(from))
+}
+
+/** Returns the folders that need a sync. An entry that another process has created meanwhile gets a suffix. */
+async function place(root: string, name: string, { moved, folders }: Differences): Promise<string[]> {
+  const [top, from] = [fromText(root), fromText(join(root, name))]
+  if (!exists(from)) return []
+  for (const [i, path] of moved.map(each => below(top, each)).entries()) {
+    if (!exists(`${from}/${i}`)) continue
+    await inOpenFolder(path, async entry => {
+      if (exists(path)) await moveEntry(entry, toBytes(`${path}.stray-${randomBytes(4).toString('hex')}`))
+      await moveEntry(toBytes(`${from}/${i}`), entry)
+    })
+  }
+  for (const [i, path] of folders.entries())
+    if (exists(`${from}/folder${i}`))
+      await copyFolderAttributes(`${from}/folder${i}`, below(top, path)).catch(unlessForeign)
+  await copyAccess(join(root, name), root)
+  return [top, ...folders.map(path => below(top, path)), ...moved.map(path => dirname(below(top, path)))]
+}
+
+async function moveEntry(from: Buffer, to: Buffer): Promise<void> {
+  try {
+    // Callers wait, and a synchronous call is much faster.
+    noLinks.at(from, source => noLinks.at(to, target => renameSync(source, target)))
+  } catch {
+    // A write-protected folder needs more steps. They also report any other problem.
+    invariant(await isRenamed(from, to), 'a folder is on the file system of its parent')
+  }
+}
+
+async function copyFolderAttributes(from: string, to: string): Promise<void> {
+  const stats = lstatSync(toBytes(from))
+  await copyAttributes(toBytes(from), stats, toBytes(to))
+  await noLinks.on(toBytes(to), folder => chmod(folder, stats.mode & 0o7777))
+}
+
+/** Changes an entry, even if its folder is write-protected. */
+async function inOpenFolder(path: string, work: (entry: Buffer) => unknown): Promise<void> {
+  await nextTurn()
+  try {
+    await work(toBytes(path))
+  } catch (error) {
+    if (errorCodeOf(error) !== 'EACCES') throw error
+    const { mode } = lstatSync(toBytes(dirname(path)))
+    await noLinks.on(toBytes(dirname(path)), async folder => {
+      await chmod(folder, mode | 0o700)
+      await Promise.resolve(toBytes(path))
+        .then(work)
+        .finally(() => chmod(folder, mode))
+    })
+  }
+}
+
+/** Lists the names of each file that has several, here or elsewhere. */
+function namesByInode(entries: Entries): Map<number, Entry[]> {
+  const linked = [...entries.values()].filter(({ stats }) => stats.nlink > 1 && stats.isFile())
+  return Map.groupBy(linked, each => each.stats.ino)
+}
+
+async function syncAll(paths: ReadonlyArray<string | Buffer>): Promise<void> {
+  await pLimit(16).map(paths, path => noLinks.sync(path))
+}
+
+/** The next comparison notices an entry that the running service has just replaced. */
+function onError(error: unknown): undefined {
+  if (!isReplaced(error)) throw error
+}
+
+/** A host could forge the plan. This keeps a path inside its root, because `noLinks` refuses `..`. */
+function below(root: string, path: string): string {
+  return `${root}/${path.slice(1)}`
+}
+
+function exists(path: string): boolean {
+  return lstatSync(toBytes(path), { throwIfNoEntry: false }) !== undefined
+}
+
+function isFolder(entry: Entry | undefined): boolean {
+  return entry?.mark[0] === 'd'
+}
+
+function workFolderOf(directory: string): string {
+  return join(storeOf(directory), 'swap')
+}
