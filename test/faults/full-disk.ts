@@ -2,7 +2,6 @@
 // test frees the space again. The peer must not crash or need a restart, every acknowledged call must remain, and the upgrade must
 // continue.
 
-import { cp } from 'node:fs/promises'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { draw } from '../draw.js'
@@ -12,6 +11,7 @@ import { reaches } from './moments.js'
 import { propose } from './proposed.js'
 import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { serviceOf } from './services.js'
+import { copyExactly } from './template.js'
 
 const diskMebibytes = 64
 
@@ -46,7 +46,7 @@ export function describeFullDisk(module: string, all: readonly string[], back = 
       const disk = await mountSmallDisk(peer.dataDirectory, diskMebibytes)
       let load: { stop(): Promise<unknown> } | undefined
       try {
-        await cp(template, peer.dataDirectory, { recursive: true })
+        copyExactly(template, peer.dataDirectory)
         await peer.start()
         await peer.until('serves', isServing)
         const { pid } = peer

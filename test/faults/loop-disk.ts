@@ -5,7 +5,7 @@ import { promisify } from 'node:util'
 
 const run = promisify(execFile)
 
-/** An ext4 file system in a file. A test can cut its power. */
+/** An ext4 or XFS file system in a file. A test can cut its power. */
 export interface LoopDisk {
   /**
    * Returns a function that simulates a power cut at once: unsynced data is lost, and every later disk access fails. It uses the kernel's
@@ -26,15 +26,20 @@ const shutDown =
 const umountTriesMax = 200
 const umountPauseMs = 50
 
-export async function mountLoopDisk(image: string, folder: string, mebibytes: number): Promise<LoopDisk> {
+export async function mountLoopDisk(
+  image: string,
+  folder: string,
+  mebibytes: number,
+  isXfs = false
+): Promise<LoopDisk> {
   await mkdir(folder, { recursive: true })
   await rm(image, { force: true })
   await writeFile(image, '')
   await truncate(image, mebibytes * 1024 * 1024)
-  await run('mkfs.ext4', ['-q', '-F', '-E', 'lazy_itable_init=0', image])
-  const mount = (): Promise<unknown> => run('mount', ['-o', options, image, folder])
+  await (isXfs ? run('mkfs.xfs', ['-q', image]) : run('mkfs.ext4', ['-q', '-F', '-E', 'lazy_itable_init=0', image]))
+  const mount = (): Promise<unknown> => run('mount', ['-o', isXfs ? 'loop,nouuid' : options, image, folder])
   await mount()
-  await rmdir(join(folder, 'lost+found'))
+  if (!isXfs) await rmdir(join(folder, 'lost+found'))
   await chmod(folder, 0o700)
   const prepareCut = () => {
     const cutting = run('perl', ['-e', shutDown, folder])

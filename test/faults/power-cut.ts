@@ -2,7 +2,6 @@
 // call must survive. With `os`, the newest calls can be lost. After the power cut, the peer must start again and complete the upgrade.
 // docs/internals/testing.md explains how the power is cut.
 
-import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { unlessAborted } from '@instar/core'
@@ -17,6 +16,7 @@ import { planFault } from './planned-fault.js'
 import { propose } from './proposed.js'
 import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { serviceOf } from './services.js'
+import { copyExactly } from './template.js'
 import { rehearsalMs } from './stage.js'
 
 /**
@@ -64,7 +64,7 @@ export function describePowerCuts(
       await peer.stop()
       const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 64)
       try {
-        await cp(template, peer.dataDirectory, { recursive: true })
+        copyExactly(template, peer.dataDirectory)
         await disk.sync()
         // Nothing reaches the disk between a kill of all processes and the cut.
         const step = moment.includes(':') ? planFault(peer, `kill-all:${moment}`) : undefined

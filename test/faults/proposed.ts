@@ -1,10 +1,10 @@
 import { defined } from '@instar/core'
-import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { fixtureModule } from '../fixtures/modules.js'
 import { isServing } from './recover.js'
 import { serviceOf } from './services.js'
+import { copyExactly } from './template.js'
 
 /** A stopped peer that runs version 1, and a signed upgrade to version 2 that is not published yet. */
 export interface Proposed {
@@ -22,7 +22,7 @@ export async function propose(
   module: string,
   { stays, durability }: { readonly stays: boolean; readonly durability?: 'os' | 'disk' }
 ): Promise<Proposed> {
-  const { first, words } = serviceOf(module)
+  const { first, words, addSnapshots } = serviceOf(module)
   const network = await createLocalNetwork({
     classes: [first],
     ...defined({ durability })
@@ -30,6 +30,7 @@ export async function propose(
   const peer = network.addPeer('peer')
   await peer.start({ words, timing: { retryMinMs: 200, retryMaxMs: 1000 } })
   await peer.until('serves', isServing)
+  addSnapshots?.(peer)
   const proposal = await network.buildUpgrade(peer, {
     modules: [fixtureModule(module)],
     schedule: 'manual',
@@ -39,6 +40,6 @@ export async function propose(
   })
   await peer.stop()
   const template = join(network.directory, 'template')
-  await cp(peer.dataDirectory, template, { recursive: true })
+  copyExactly(peer.dataDirectory, template)
   return { network, peer, proposal, template }
 }

@@ -1,6 +1,7 @@
 // The matrices of faults run on three services: the ledger as a class, as a program with a migration and a folder volume, and as a program
 // whose releases overlap. This file holds all that differs between them.
 
+import { execFileSync } from 'node:child_process'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -17,6 +18,8 @@ export interface Service {
   readonly words: readonly string[]
   /** Whether the peer copies and moves the service's files. */
   readonly hasFiles: boolean
+  /** Leaves two earlier snapshots, so that the next one is the third of a chain. */
+  readonly addSnapshots?: ((peer: LocalPeer) => void) | undefined
   createCallers(): Callers
   /** Makes the peer roll back from its trial. */
   readonly rollBack: (peer: LocalPeer) => Promise<unknown>
@@ -43,14 +46,27 @@ const program: Service = {
   first: fixtureModule('ledger/program-1'),
   words: ['--http', '0', '--allow-programs'],
   hasFiles: true,
+  addSnapshots: peer =>
+    inEachFolder(
+      peer,
+      `mkdir data/old aside; echo 1 > data/old/same; echo 1 > data/old/migrated
+      cp -a data aside/first; cp -al aside/first aside/second; sync -f .`
+    ),
   createCallers: () => callersOf(overHttp),
   rollBack: peer => peer.control.rollBack(2)
 }
 
 const overlapping: Service = {
   ...program,
+  addSnapshots: undefined,
   first: fixtureModule('ledger/overlap-1'),
   createCallers: () => callersOf(withSharedLines)
+}
+
+function inEachFolder({ dataDirectory: cwd }: LocalPeer, script: string): string {
+  return execFileSync('sh', ['-ec', `for each in state volumes/book; do (cd $each; ${script}); done`], {
+    cwd
+  }).toString()
 }
 
 const patienceMs = 60_000
@@ -70,6 +86,8 @@ const overHttp: Ledger = {
       expect(alarms, `${where}: each command found {data} and the volume of its own release`).toEqual(['.begun'])
     })
     await expect.poll(() => commandsOf(peer), { timeout: patienceMs, message: `${where}: processes` }).toHaveLength(1)
+    const changed = '[ ! -e aside/first ] || grep -Lx 1 aside/first/old/* || :'
+    expect(inEachFolder(peer, changed), `${where}: shared files that have changed`).toBe('')
     return lines
   }
 }

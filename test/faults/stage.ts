@@ -59,6 +59,7 @@ export async function createStage({ module, from, timing, ...upgrade }: Setting)
     timing: { retryMinMs: 200, retryMaxMs: 1000, upgradeAttemptsMax: 5, ...timing }
   })
   await peer.until('serves', isServing)
+  service.addSnapshots?.(peer)
   const known = service.createCallers()
   for (let i = 0; i < linesBefore; i++) await known.add(peer)
   const proposal = await network.buildUpgrade(peer, {

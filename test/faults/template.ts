@@ -1,4 +1,5 @@
-import { cp, rm } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { rm } from 'node:fs/promises'
 import type { LocalPeer, StartOptions } from '@instar/local-network'
 import { hostsOf, killNow } from '../fixtures/processes.js'
 
@@ -10,13 +11,18 @@ export async function keepTemplate(peer: LocalPeer): Promise<(options?: StartOpt
   const template = `${peer.dataDirectory}.template`
   await peer.stop()
   await rm(template, { recursive: true, force: true })
-  await cp(peer.dataDirectory, template, { recursive: true })
+  copyExactly(peer.dataDirectory, template)
   return async options => {
     await clear(peer)
     await rm(peer.dataDirectory, { recursive: true, force: true })
-    await cp(template, peer.dataDirectory, { recursive: true })
+    copyExactly(template, peer.dataDirectory)
     await peer.start(options)
   }
+}
+
+/** Copies the contents of a folder. Snapshots need their hard links and times. */
+export function copyExactly(from: string, to: string): void {
+  execFileSync('cp', ['-a', `${from}/.`, to])
 }
 
 /** Kills all processes of the last test case, so that they cannot write into the new data directory. */

@@ -44,14 +44,16 @@ export async function measureProgramPauses(context: SuiteContext, rounds: number
   }
 }
 
-async function fillFiles(data: string, share: number): Promise<void> {
-  for (let folder = 0; folder < 410; folder++) {
+/** Writes folders with 100 files each, or with a share of that number. */
+export async function fillFiles(data: string, share: number, folders = 410, bytes = 50_000): Promise<void> {
+  for (let folder = 0; folder < folders; folder++) {
     await mkdir(`${data}/${folder}`)
-    for (let file = 0; file < 100 * share; file++) await writeFile(`${data}/${folder}/${file}`, randomBytes(50_000))
+    for (let file = 0; file < 100 * share; file++) await writeFile(`${data}/${folder}/${file}`, randomBytes(bytes))
   }
 }
 
-function fillDatabase(data: string, share: number): void {
+/** Writes a database with this share of 1 GB. */
+export function fillDatabase(data: string, share: number): void {
   const db = new DatabaseSync(join(data, 'rows.db'))
   db.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${250_000 * share})
     SELECT randomblob(4000) AS value FROM n; PRAGMA journal_mode = WAL`)

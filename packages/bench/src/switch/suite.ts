@@ -3,6 +3,7 @@ import { measureClassUpgrades } from './class-upgrades.js'
 import { measureImageMemory } from './image-memory.js'
 import { measureOverlap } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
+import { measureReleaseCosts } from './release-cost.js'
 import { measureStackPause } from './stack-pause.js'
 
 const runsDefault = 3
@@ -13,6 +14,7 @@ export const switchSuite: Suite = {
   async run(context) {
     const rounds = context.runs ?? (context.quick ? 1 : runsDefault)
     await measureProgramPauses(context, rounds)
+    await measureReleaseCosts(context, rounds)
     await measureStackPause(context, rounds)
     await measureImageMemory(context, rounds)
     await measureOverlap(context, rounds)

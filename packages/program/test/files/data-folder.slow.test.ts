@@ -1,56 +1,19 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
-import { syncBuiltinESMExports } from 'node:module'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { getAttributeSync, listAttributesSync, removeAttributeSync, setAttributeSync } from '@napi-rs/xattr'
-import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { findDirectory, makeDirectory, setOccupant } from '../../src/files/directories.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
 import { isOccupant, occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
 import { removeDirectory } from '@instar/disk'
 import { needs } from '../../../../test/fixtures/needs.js'
+import { crashAt, listing, shell, skipAhead, temporary } from './folders.js'
 
 const { signal } = new AbortController()
-const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
-const listing = (folder: string) =>
-  shell(
-    folder,
-    `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -printf '%p %n\\n' -exec cksum {} +) | sort`
-  )
-
-function temporary(parent: string): string {
-  const path = mkdtempSync(join(parent, 'instar-data-'))
-  onTestFinished(() => removeDirectory(path))
-  return path
-}
-
-/** Makes all files look old, so that the snapshot relies on their times. */
-function skipAhead(): void {
-  vi.setSystemTime(Date.now() + 60_000)
-  onTestFinished(() => void vi.useRealTimers())
-}
-
-/** Abandons `work` before its n-th change to a directory, without running any cleanup. Returns false if `work` ends before that. */
-async function crashAt(step: number, work: () => Promise<void>): Promise<boolean> {
-  const crashed = Promise.withResolvers<boolean>()
-  let count = 0
-  for (const name of ['rename', 'unlink', 'rmdir', 'mkdir'] as const) {
-    const real = fs.promises[name] as (...args: unknown[]) => Promise<undefined>
-    vi.spyOn(fs.promises, name).mockImplementation((...args: unknown[]) =>
-      ++count < step ? real(...args) : new Promise<undefined>(() => crashed.resolve(true))
-    )
-  }
-  syncBuiltinESMExports()
-  try {
-    return await Promise.race([crashed.promise, work().then(() => false)])
-  } finally {
-    vi.restoreAllMocks()
-    syncBuiltinESMExports()
-  }
-}
 
 // /dev/shm is another file system than the state's, and does not update times after a write through mmap.
 describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(

@@ -54,7 +54,7 @@ it.each([kept, {}])('never deletes the files of a volume that a release has kept
 it('never copies a kept folder', async () => {
   const { paths, volumes, run } = create()
   await run(1, kept)
-  expect(await volumes.beginCopy([kept], signal)).toEqual([])
+  expect(await volumes.beginCopy([kept])).toEqual([])
   await volumes.prepareSnapshots(kept, 'v1', signal)
   await run(2, kept)
   expect([await run(1, kept), fs.readdirSync(join(paths.volumes, 'media'))]).toEqual(['121', ['data']])

@@ -1,7 +1,7 @@
-// Each request changes one of 410 files, or one row of the database if there is one.
+// Each request changes the first file of a folder, or one row of the database if there is one.
 
 import { randomBytes, randomInt } from 'node:crypto'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { DatabaseSync } from 'node:sqlite'
 
@@ -11,10 +11,12 @@ const db = existsSync('rows.db') ? new DatabaseSync('rows.db') : undefined
 const update = db?.prepare(
   'UPDATE rows SET value = randomblob(4000) WHERE rowid = 1 + ? % (SELECT max(rowid) FROM rows)'
 )
+const folders = readdirSync('.').filter(name => /^\d/.test(name)).length
+const bytes = statSync('0/1', { throwIfNoEntry: false })?.size ?? 1
 let count = 0
 
 createServer((_, response) => {
-  if (update === undefined) writeFileSync(`${count++ % 410}/0`, randomBytes(50_000))
+  if (update === undefined) writeFileSync(`${count++ % folders}/0`, randomBytes(bytes))
   else update.run(randomInt(2 ** 30))
   response.end('null')
 }).listen(Number(port), '127.0.0.1')

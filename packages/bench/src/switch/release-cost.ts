@@ -1,0 +1,82 @@
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync, statfsSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fixture } from '../fixture.js'
+import { measureCases } from '../measurement/cases.js'
+import { compare } from '../measurement/measurement.js'
+import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+import { fillDatabase, fillFiles, longestGap } from './program-pause.js'
+
+const units = {
+  ...{ 'cp -a': 'ms', 'first release': 'ms', 'later release': 'ms', 'rollback pause': 'ms' },
+  ...{ 'disk kept': 'MB', 'disk needed': 'MB', 'disk set aside': 'MB' }
+}
+
+/** Measures the time and the disk that data adds to a release, with its rehearsal. It needs 12 GB, so it runs only with `--only`. */
+export async function measureReleaseCosts(context: SuiteContext, rounds: number): Promise<void> {
+  const subjects = context.only === undefined ? [] : await inEachBuild('cost', context.against)
+  const share = context.quick ? 0.05 : 1
+  for (const [place, fill] of [
+    [`${20_000 * share} files`, (data: string) => fillFiles(data, share, 200, 100_000)],
+    ['one file', (data: string) => fillDatabase(data, 2 * share)]
+  ] as const) {
+    const caseOf = (name: string): string => `${name} of ${2 * share} GB in ${place}`
+    const measure = async ({ build }: (typeof subjects)[number]) => {
+      const [empty, full] = [await release(build, data => fillFiles(data, 0, 1)), await release(build, fill)]
+      return { ...full, 'first release': full.firstMs - empty.firstMs, 'later release': full.laterMs - empty.laterMs }
+    }
+    const samples = await measureCases(context, { subjects, rounds, caseOf, measure })
+    compare({ suite: 'switch', samples, units, baselines: [ofOtherBuild('cost')], caseOf }).forEach(context.report)
+  }
+}
+
+/** Makes three releases, and rolls the last one back. Requests change 1 % of the files in between. */
+async function release(build: Build, fill: (data: string) => unknown) {
+  const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
+  await fill(adopt)
+  const copied = await costOf(() => execFileSync('cp', ['-a', adopt, `${adopt}.copy`]))
+  rmSync(`${adopt}.copy`, { recursive: true })
+  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+  try {
+    const peer = network.addPeer('program')
+    await peer.start({ timing: { introduceGraceMs: 0 }, words: ['--allow-programs', '--http', '0'] })
+    const runs = (version: number) => peer.until('runs it', ({ running }) => running.version === version, 600_000)
+    const upgrade = async (version: number, stable: string) => {
+      await peer.until('has committed', ({ floor, served }) => floor === version - 1 && served !== undefined)
+      for (let i = 0; i < 200; i++) await (await fetch(`${peer.httpUrl}/touch`, { method: 'POST' })).text()
+      const modules = [fixture(version % 2 === 0 ? 'busy-program-next' : 'busy-program')]
+      return costOf(() => network.upgrade(peer, { modules, stable }).then(() => runs(version)))
+    }
+    const [first, , later] = [await upgrade(2, '0s'), await upgrade(3, '0s'), await upgrade(4, '1h')]
+    const pause = await longestGap(peer.httpUrl, async () => void (await peer.control.rollBack(4).then(() => runs(3))))
+    await peer.until('has set the data aside', ({ setAside }) => setAside !== undefined)
+    // `du` counts a shared file only for the first folder.
+    const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })
+    return {
+      ...{ 'cp -a': copied.ms, firstMs: first.ms, laterMs: later.ms, 'rollback pause': pause },
+      ...{
+        'disk kept': later.keptMB,
+        'disk needed': later.peakMB,
+        'disk set aside': Number(/\n(\d+)/.exec(String(used))?.[1])
+      }
+    }
+  } finally {
+    await network.stop()
+    rmSync(adopt, { recursive: true })
+  }
+}
+
+/** No other program should write to the disk meanwhile. */
+async function costOf(work: () => unknown) {
+  execFileSync('sync')
+  const freeMB = (): number => (statfsSync(tmpdir()).bavail * statfsSync(tmpdir()).bsize) / 1e6
+  const [beforeMB, begunMs] = [freeMB(), performance.now()]
+  let peakMB = 0
+  const watch = setInterval(() => (peakMB = Math.max(peakMB, beforeMB - freeMB())), 20)
+  await Promise.resolve(work()).finally(() => clearInterval(watch))
+  const ms = performance.now() - begunMs
+  execFileSync('sync')
+  return { ms, peakMB, keptMB: beforeMB - freeMB() }
+}

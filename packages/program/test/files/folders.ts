@@ -1,0 +1,48 @@
+import { execFileSync } from 'node:child_process'
+import fs, { mkdtempSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import { join } from 'node:path'
+import { removeDirectory } from '@instar/disk'
+import { onTestFinished, vi } from 'vitest'
+
+export const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
+export const listing = (folder: string) =>
+  shell(
+    folder,
+    `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -printf '%p %n\\n' -exec cksum {} +) | sort`
+  )
+
+export function temporary(parent: string): string {
+  const path = mkdtempSync(join(parent, 'instar-data-'))
+  onTestFinished(() => removeDirectory(path))
+  return path
+}
+
+/** Makes all files look old, so that the snapshot relies on their times. */
+export function skipAhead(): void {
+  vi.setSystemTime(Date.now() + 60_000)
+  onTestFinished(() => void vi.useRealTimers())
+}
+
+/** Abandons `work` before its n-th change to a directory, without running any cleanup. Returns false if `work` ends before that. */
+export async function crashAt(step: number, work: () => Promise<void>): Promise<boolean> {
+  const crashed = Promise.withResolvers<boolean>()
+  let count = 0
+  for (const name of ['rename', 'unlink', 'rmdir', 'mkdir'] as const) {
+    const real = fs.promises[name] as (...args: unknown[]) => Promise<undefined>
+    vi.spyOn(fs.promises, name).mockImplementation((...args: unknown[]) =>
+      ++count < step ? real(...args) : new Promise<undefined>(() => crashed.resolve(true))
+    )
+  }
+  // The swap then tries again without the synchronous call.
+  vi.spyOn(fs, 'renameSync').mockImplementation(() => {
+    throw new Error('this call cannot be abandoned')
+  })
+  syncBuiltinESMExports()
+  try {
+    return await Promise.race([crashed.promise, work().then(() => false)])
+  } finally {
+    vi.restoreAllMocks()
+    syncBuiltinESMExports()
+  }
+}
