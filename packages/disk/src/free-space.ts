@@ -46,9 +46,9 @@ export class FreeSpaceWatch {
     // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
     const free = await freeSpace(folder).catch(() => Infinity)
     if (this.#timer === undefined) return
-    if (free < leaveFreeBytes) return this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
     const safeMs = Math.min(checkEveryMs.max, checkEveryMs.min + (free - leaveFreeBytes) / bytesPerMsMax)
-    this.#timer = setTimeout(() => void this.#check(), safeMs)
+    if (free < leaveFreeBytes) this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
+    else this.#timer = setTimeout(() => void this.#check(), safeMs)
   }
 
   #shortage(why: string): InstarError {

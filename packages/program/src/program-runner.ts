@@ -87,7 +87,7 @@ export class ProgramRunner {
   /** Runs when the leaving release has ended. */
   onLeft: (() => void) | undefined
   /** Set while a rehearsal uses the unfinished snapshots of this version. */
-  rehearsal: { readonly version: number; readonly end: () => Promise<unknown> } | undefined
+  rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
   readonly #ports: Ports
   readonly #watchdog: Watchdog | undefined
   /** The verified folders of bundles. They are not verified again while calls wait. */

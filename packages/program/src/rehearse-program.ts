@@ -116,7 +116,7 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
     runner.rehearsal = undefined
     return [result, counts] as const
   })
-  runner.rehearsal = { version: stateVersion, end: () => Promise.resolve(end.abort()).then(() => trying) }
+  runner.rehearsal = { version: stateVersion, end, ended: trying }
   const [first, counts] = await trying
   if (counts) return first
   // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.

@@ -92,7 +92,9 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
   const openFiles = () => launcher.openFiles()
   const step = (plan.reverse ?? plan.steps).find(each => each.from === meta?.current)
   try {
-    if (runner.rehearsal?.version !== plan.object.version) await runner.rehearsal?.end()
+    const rehearsal = runner.rehearsal?.version === plan.object.version ? undefined : runner.rehearsal
+    rehearsal?.end.abort()
+    await rehearsal?.ended
     for (const each of directoriesOf(runner.place)) await loadFingerprints(each)
     await discardSnapshots(runner, Infinity)
     const before = meta && plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before : undefined

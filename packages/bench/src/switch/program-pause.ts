@@ -100,7 +100,7 @@ async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promis
 }
 
 /** Calls the program without a break from shortly before `event` until the first answer after it. Returns milliseconds. */
-export async function longestGap(url: string, event: () => Promise<void>): Promise<number> {
+export async function longestGap(url: string, event: () => Promise<unknown>): Promise<number> {
   const ended = new AbortController()
   const happening = wait(3000)
     .then(event)

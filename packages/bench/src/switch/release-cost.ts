@@ -50,7 +50,7 @@ async function release(build: Build, fill: (data: string) => unknown) {
       return costOf(() => network.upgrade(peer, { modules, stable }).then(() => runs(version)))
     }
     const [first, , later] = [await upgrade(2, '0s'), await upgrade(3, '0s'), await upgrade(4, '1h')]
-    const pause = await longestGap(peer.httpUrl, async () => void (await peer.control.rollBack(4).then(() => runs(3))))
+    const pause = await longestGap(peer.httpUrl, () => peer.control.rollBack(4).then(() => runs(3)))
     await peer.until('has set the data aside', ({ setAside }) => setAside !== undefined)
     // `du` counts a shared file only for the first folder.
     const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })

@@ -264,8 +264,8 @@ export class DirectoryCopy {
       else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
     } catch (error) {
       this.#assertReplaced(error)
-      await noLinks.remove(target)
-      return this.#forget(path)
+      this.#forget(path)
+      return noLinks.remove(target)
     }
     if (!isWhiteout(stats)) await copyAttributes(this.#source(path), stats, target)
     this.#note(entry)

@@ -54,7 +54,9 @@ export async function shiftOwners(
     if (last === way) repeated.add(folder)
     // A restored folder has no mark, and neither has one above or below a shifted folder.
     if (last === '' && way === 'in')
-      await changeAccess(folder, ({ uid }) => void (passes.out[1](uid, users) !== uid && repeated.add(folder)))
+      await changeAccess(folder, ({ uid }) =>
+        passes.out[1](uid, users) === uid ? undefined : void repeated.add(folder)
+      )
   }
   for (const folder of folders) mark(folder, repeated.has(folder) ? way : 'begun')
   for (const folder of folders)

@@ -109,8 +109,8 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))('with dat
 
   it('the newest snapshot stays as the base, until there is a newer one', needs('root'), async () => {
     const disk = temporary(tmpdir())
-    const { unmount } = await mountSmallDisk(disk, 8)
-    onTestFinished(unmount)
+    const mounted = await mountSmallDisk(disk, 8)
+    onTestFinished(() => mounted.unmount())
     const states = await States.create(disk, start, temporary(parent))
     await deleteOtherDirectories(states.state, new Set(), signal)
     await states.release()
@@ -143,7 +143,9 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))('with dat
       const forget = () => remember(states.state, states.state, [])
       const steps = [change, change, change, change, () => states.prepare(), () => states.release(), cleanUp, forget]
       for (let step = 0; step < 50; step++)
-        await (states.kept.size < 2 ? states.release() : pick([...steps, () => goBack(true), () => goBack(false)])())
+        await (states.kept.size < 2
+          ? states.release()
+          : pick<() => unknown>([...steps, () => goBack(true), () => goBack(false)])())
       states.note()
       await states.checkAll(`in run ${run}`)
     }
