@@ -90,7 +90,7 @@ Options:
   --runs <n>      number of runs; the median is shown
   --quick         short runs, to try out a suite; the results are less precise
   --json          one JSON object per line: suite, case, metric, unit, value, baseline, ratio
-  --peers <n,…>   sizes of the networks of the suites spread (default: 5,10), fleet (10,40) and roster (1000,10000,100000)
+  --peers <n,…>   sizes of the networks of the suites fleet (default: 10,40) and roster (1000,10000,100000)
   --against <dir> suites rpc, http, peer, fleet, idle, spread, switch: also measure another clone of Instar, for example an older commit
   -h, --help      this text
 
@@ -101,7 +101,7 @@ If the machine has other work, rely on the ratios and not on the absolute values
 Examples:
   $ npm run bench -- rpc
   $ npm run bench -- rpc --only 'null call.*: (grpc-js|Instar, query$)'
-  $ npm run bench -- spread --peers 5,20 --runs 3
+  $ npm run bench -- fleet --peers 5,20 --runs 3
   $ npm run --silent bench -- rpc --quick --json | jq 'select(.baseline == "grpc-js")'
 
 Exit codes: 0 done, 1 the suite failed, 2 the command line is wrong, 130 stopped by Ctrl-C.

@@ -1,11 +1,10 @@
 import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
-import type { Phase } from '@instar/core'
+import { phases, type Phase } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import type { store } from '../fixtures/store.js'
 import { buildOf, importFrom, type Build } from '../other-build.js'
 import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
-import { reached } from '../spread/spread-times.js'
 import { CheckedCalls } from './checked-calls.js'
 
 /** Processor time, traffic and memory are given per peer. `cpu` is the sum for joining and for the good release. */
@@ -211,4 +210,13 @@ class Fleet {
  */
 function lowerPriority({ pid }: LocalPeer): void {
   if (pid !== undefined) setPriority(pid, lowPriority)
+}
+
+/** Returns when a peer entered a phase. If the peer skipped that phase, returns when it entered the next one. */
+function reached(began: ReadonlyMap<Phase, number>, phase: Phase): number {
+  const at = Math.min(
+    ...[...began].filter(([each]) => phases.indexOf(each) >= phases.indexOf(phase)).map(([, at]) => at)
+  )
+  if (!Number.isFinite(at)) throw new Error(`a peer never reached ${phase}, only ${[...began.keys()].join(', ')}`)
+  return at
 }

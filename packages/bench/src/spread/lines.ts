@@ -38,7 +38,7 @@ export class Lines {
     this.#holders.push(holder)
     await Promise.race([once(holder.stdout, 'data'), once(holder, 'exit')])
     if (holder.exitCode === null && holder.pid !== undefined) return holder.pid
-    throw new Error("this case needs network namespaces: run it as root, or choose others with --only 'bundle'")
+    throw new Error('it needs network namespaces: run it as root')
   }
 }
 

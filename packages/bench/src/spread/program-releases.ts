@@ -49,6 +49,7 @@ const programLine = `${process.execPath}\0main.js\0`
 const swarmBytes = 20e6
 const nodeVersions = ['24.20.0', '24.21.0']
 
+/** `--quick` measures only the first series. */
 const allSeries: readonly Series[] = [
   {
     name: 'esbuild binary',
@@ -77,7 +78,7 @@ const allSeries: readonly Series[] = [
 export async function measurePrograms(context: SuiteContext): Promise<void> {
   const { only, against, runs = 1, report, progress } = context
   const builds = await inEachBuild('Instar', against)
-  for (const series of allSeries.filter(({ name }) => only?.test(name) ?? !context.quick)) {
+  for (const series of allSeries.filter(({ name }, i) => only?.test(name) ?? (i === 0 || !context.quick))) {
     const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
     try {
       const folders = series.releases.map((fill, i) => {
