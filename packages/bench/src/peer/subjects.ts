@@ -73,24 +73,3 @@ export function measureCommand(args: readonly string[]): { cpu: number } {
   for (let i = 0; i < times; i++) execFileSync(process.execPath, args, { stdio: 'ignore' })
   return { cpu: (endedChildrenMs() - before) / times }
 }
-
-/** Starts up to 41 peers, four at a time. Returns the seconds until each of them knows all others. */
-export async function measureNetwork(build: Build, count: number, signal: AbortSignal): Promise<{ time: number }> {
-  const network = await build.createLocalNetwork({ classes: [build.fixture('bench-class')] })
-  try {
-    const startedMs = performance.now()
-    await network.addPeer('peer 1').start()
-    const startNext = async (): Promise<void> => {
-      while (network.peers.length < count && !signal.aborted)
-        await network.addPeer(`peer ${network.peers.length + 1}`).start()
-    }
-    for (const started of await Promise.allSettled(Array.from({ length: 4 }, startNext)))
-      if (started.status === 'rejected') throw started.reason
-    signal.throwIfAborted()
-    for (const peer of network.peers)
-      await peer.until('knows all others', ({ peers }) => peers.length >= count - 1, 600_000)
-    return { time: (performance.now() - startedMs) / 1000 }
-  } finally {
-    await network.stop()
-  }
-}

@@ -3,15 +3,7 @@ import { compare } from '../measurement/measurement.js'
 import { buildOf, ofOtherBuild, type Build } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { measureAfterReleases, measureBesideProgram } from './memory.js'
-import {
-  bareLibp2p,
-  bareNode,
-  lifeUnits,
-  measureCommand,
-  measureNetwork,
-  measurePeer,
-  measureProgram
-} from './subjects.js'
+import { bareLibp2p, bareNode, lifeUnits, measureCommand, measurePeer, measureProgram } from './subjects.js'
 
 type Sample = Readonly<Record<string, number>>
 type Subject = readonly [name: string, measure: () => Sample | Promise<Sample>]
@@ -61,12 +53,5 @@ export const peerSuite: Suite = {
       [baseline, () => measureCommand(['--eval', '0'])],
       ...eachBuild('instar --help', build => measureCommand([build.instarPath, '--help']))
     ])
-    const count = quick ? 5 : 40
-    await measureGroup(
-      'network',
-      { time: 's' },
-      1,
-      eachBuild(`${count} peers know each other`, build => measureNetwork(build, count, signal))
-    )
   }
 }
