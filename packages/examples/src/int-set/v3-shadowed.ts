@@ -1,34 +1,9 @@
-import { callsOf, defineUpgrade, type ObjectOf, type Shadowed, type SimulationContext } from '@instar/simulator-runtime'
-import { colorSet, countingColorSet, type Colour } from './contracts.ts'
-import direct from './v3.ts'
+import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
+import { colorSet, countingColorSet } from './contracts.ts'
+import direct, { Forwarding } from './v3.ts'
 
-/**
- * A stateless base class that forwards all calls to the other version. Its subclasses still need `$…` methods, although they have no state
- * to update. These methods pass each command on to any third version that the peer serves.
- */
-class Forwarding implements ObjectOf<typeof colorSet> {
-  private readonly ctx: SimulationContext<typeof colorSet>
-
-  constructor(ctx: SimulationContext<typeof colorSet>) {
-    this.ctx = ctx
-  }
-
-  insertColor(x: number, color: Colour): Promise<void> {
-    return this.ctx.delegate.insertColor(x, color)
-  }
-
-  delete(x: number): Promise<void> {
-    return this.ctx.delegate.delete(x)
-  }
-
-  getColor(x: number): Promise<Colour> {
-    return this.ctx.delegate.getColor(x)
-  }
-
-  contains(x: number): Promise<boolean> {
-    return this.ctx.delegate.contains(x)
-  }
-}
+// Both classes forward all calls to the other version. They still need `$…` methods, although they have no state to update. These methods
+// pass each command on to any third version that the peer serves.
 
 class PastColorSet extends Forwarding {
   $insertColor({ args }: Shadowed<typeof countingColorSet, 'insertColor'>) {

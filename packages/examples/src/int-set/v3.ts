@@ -58,7 +58,7 @@ export class CountingColorSet implements ObjectOf<typeof countingColorSet> {
 }
 
 /** Implements the methods that both versions share by forwarding them to the other version. */
-class Forwarding implements ObjectOf<typeof colorSet> {
+export class Forwarding implements ObjectOf<typeof colorSet> {
   private readonly ctx: SimulationContext<typeof colorSet>
 
   constructor(ctx: SimulationContext<typeof colorSet>) {
