@@ -1,16 +1,9 @@
 import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, SimpleStrategy, Strategy } from '@instar/core'
 import { isInStage, upgradeOrderOf } from '@instar/core/for-schedules'
 import { factsOf, type ScheduleFunction, type TimeIn } from './facts.js'
-import { afterClass } from './strategies/after-class.js'
-import { at } from './strategies/at.js'
-import { bigFlip } from './strategies/big-flip.js'
+import { afterClass, at, bigFlip, eager, gradual, manual, whenIdle, window } from './strategies/conditions.js'
 import { all, any } from './strategies/combined.js'
-import { eager } from './strategies/eager.js'
-import { gradual } from './strategies/gradual.js'
-import { manual } from './strategies/manual.js'
 import { inWaves } from './strategies/waves.js'
-import { whenIdle } from './strategies/when-idle.js'
-import { window } from './strategies/window.js'
 
 /**
  * Returns the decision of a custom scheduling function. The caller supplies this callback, because such functions must run in a sandbox.

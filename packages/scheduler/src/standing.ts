@@ -1,4 +1,4 @@
-import type { Phase } from '@instar/core'
+import type { PeerFacts, Phase } from '@instar/core'
 
 /**
  * A peer's progress with a version:
@@ -36,13 +36,7 @@ const standings: Readonly<Record<Phase, UpgradeStanding>> = {
 }
 
 /** Returns a peer's progress with the version being scheduled. */
-export function standingOf({
-  phase,
-  hasFailed
-}: {
-  readonly phase?: Phase
-  readonly hasFailed?: true
-}): UpgradeStanding {
+export function standingOf({ phase, hasFailed }: Pick<PeerFacts, 'phase' | 'hasFailed'>): UpgradeStanding {
   if (phase === 'committed' && hasFailed === true) return 'failed'
   return phase === undefined ? 'behind' : standings[phase]
 }
