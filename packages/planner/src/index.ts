@@ -20,13 +20,11 @@ export {
 } from './draft/inputs.js'
 export { assertNotRepeated, contractHash, linkContracts, unknownContract } from './draft/link-contracts.js'
 export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-path.js'
-export { planPaths, type PathPlan } from './draft/plan-paths.js'
+export { planPaths, type PathPlan } from './draft/place-on-path.js'
 export { OpenQuestions } from './draft/questions.js'
 export { rollbackModeOf } from './draft/rollback-mode.js'
-export { assertNotForked, isFork } from './roll-out/forks.js'
-export { obstacleOf, pendingPeersOf, type Obstacle } from './roll-out/obstacle.js'
-export { assertPublishable, neededUpdates } from './roll-out/older-members.js'
-export { pendingCopiesOf, stepPlansOf } from './roll-out/predictions.js'
+export { assertNotForked, isFork, obstacleOf, pendingPeersOf, type Obstacle } from './roll-out/obstacle.js'
+export { assertPublishable, neededUpdates, pendingCopiesOf, stepPlansOf } from './roll-out/predictions.js'
 export {
   admittedPeersOf,
   allMembersOf,

@@ -2,7 +2,7 @@ import { sha256Hex, type Descriptor } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, it } from 'vitest'
 import { classUpgrade, versions } from '../../core/test/descriptors.js'
-import { assertPublishable, neededUpdates } from '../src/roll-out/older-members.js'
+import { assertPublishable, neededUpdates } from '../src/roll-out/predictions.js'
 
 type Shape = Partial<Descriptor>
 const logOf = (...later: Shape[]) => versions(later.length + 1, version => later[version - 2] ?? {})

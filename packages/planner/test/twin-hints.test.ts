@@ -1,6 +1,6 @@
 import { appendVersion, type ClassUpgrade, type Descriptor, type VersionLog } from '@instar/core'
 import { expect, it } from 'vitest'
-import { twinHints } from '../src/draft/twin-hints.js'
+import { twinHints } from '../src/draft/draft-upgrade.js'
 
 const kinds = {
   twin: { compatible: false, future: 'twin', past: 'twin', transform: 'mapping' },

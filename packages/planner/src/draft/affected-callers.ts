@@ -6,7 +6,6 @@ import {
   entryOf,
   findLineage,
   flawOfMemberCalls,
-  InstarError,
   isOfClass,
   isSameClass,
   lowestServable,
@@ -25,6 +24,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerProgress } from '../roll-out/roll-out.js'
+import { badInput } from './inputs.js'
 
 // These functions say what a release means for callers. In each `log`, the release is the last version.
 
@@ -45,7 +45,7 @@ export function lowestServedOf(log: VersionLog, className: string, peers: readon
  */
 export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
   const flaw = flawOfMemberCalls(log)
-  if (flaw !== undefined) throw new InstarError('BadInput', flaw)
+  if (flaw !== undefined) throw badInput(flaw)
   for (const upgrade of entryOf(log, log.length).descriptor.classes)
     for (const called of callsOfUpgrade(upgrade)) {
       const live = peers.filter(each => each.reachable)
@@ -53,8 +53,7 @@ export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]
       const lineage = findLineage(log, called.className, called.version)
       const isRetired = last < lowestServedOf(log, called.className, live)
       if (!isRetired && (lineage === undefined || last >= lowestServable(log, lineage, log.length))) continue
-      throw new InstarError(
-        'BadInput',
+      throw badInput(
         `The code for ${upgrade.newClass} calls ${contractWords(called)}, which ${isRetired ? 'is retired' : `peers cannot serve at version ${log.length}`}: release code that calls the current contract.`
       )
     }

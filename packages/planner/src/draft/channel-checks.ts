@@ -9,7 +9,6 @@ import {
   entryOf,
   getsVersion,
   hasNoPath,
-  InstarError,
   isSameJson,
   layoutOf,
   namePeers,
@@ -35,10 +34,9 @@ import {
   serviceVersionAt,
   troubleAt
 } from '../roll-out/roll-out.js'
-import type { RepairOptions } from './inputs.js'
+import { badInput, type RepairOptions } from './inputs.js'
 import { OpenQuestions, type Question } from './questions.js'
-import { codeOf } from './superseding.js'
-import { transformsAfter } from './transforms.js'
+import { codeOf, transformsAfter } from './superseding.js'
 
 /** Whether two versions have the same classes with the same contracts. */
 export function hasSameContracts(log: VersionLog, a: number, b: number): boolean {
@@ -102,13 +100,8 @@ function leadsTo(log: VersionLog, channel: string, sourceVersion: number, base: 
   const before = log.slice(0, base)
   const { descriptor } = entryOf(log, base)
   const names = channelsOf(descriptor)
-  return (
-    upgradePathOf(
-      before,
-      names.includes(channel) ? channel : (names.find(each => each === stableChannel) ?? names[0] ?? channel),
-      sourceVersion
-    ).length > 0
-  )
+  const followed = [channel, stableChannel].find(each => names.includes(each)) ?? names[0] ?? channel
+  return upgradePathOf(before, followed, sourceVersion).length > 0
 }
 
 /** Asks whether a release for other channels is built on the newest stable version, if that is open. */
@@ -222,16 +215,12 @@ export function checkPaths(
 export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
   const { reverts, channels } = entryOf(log, log.length).descriptor
   const halt = haltOf(status, promotedVersionOf(log, log.length) ?? 0)
-  if (halt !== undefined)
-    throw new InstarError('BadInput', `${halt}. Version ${log.length} has the same code: release a repair instead.`)
+  if (halt !== undefined) throw badInput(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
   // With channels, the author may leave members behind.
   const [first] = [
     ...repairQuestions(log, status),
     ...((reverts ?? channels) ? [] : checkPaths(log, status, {}).questions)
   ]
   if (first !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `${first.text} Otherwise build again with ${new OpenQuestions([first]).options.join(' ')}.`
-    )
+    throw badInput(`${first.text} Otherwise build again with ${new OpenQuestions([first]).options.join(' ')}.`)
 }

@@ -1,7 +1,7 @@
 import type { ModuleFacts } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
-import { defined, InstarError, type ClassUpgrade, removedFeatureOf, type Health } from '@instar/core'
-import type { BuiltClass } from './inputs.js'
+import { defined, type ClassUpgrade, removedFeatureOf, type Health } from '@instar/core'
+import { badInput, type BuiltClass } from './inputs.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
@@ -28,13 +28,11 @@ export function changeOf(
 ): ClassChange {
   const { newClass, oldClass, future, past, transform, state, compatible } = facts
   if (oldClass !== undefined && !known.has(oldClass))
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${source} upgrades the class ${oldClass}, but ${version === undefined ? 'the newest version of the network' : `version ${version}`} has only ${[...known.keys()].join(', ')}.`
     )
   if (builtProgram !== undefined && [future, past].some(model => model === 'shadowed' || model === 'twin'))
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${source} has a twin or a shadowed simulation object, which does not work with a program. Use the direct model or an interceptor.`
     )
   return {
@@ -65,8 +63,7 @@ export function patchOf(
   const { newClass, contract } = facts
   const { difference, uncompared } = compareContracts(before.contract, contract)
   if (difference !== undefined)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${source} is not a patch of ${newClass}, because its contract differs from version ${before.version}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''}.`
     )
   const count = contract.methods.length
@@ -104,8 +101,7 @@ export function healthOf(
   const { probe } = health
   const method = facts.contract.methods.find(each => each.name === probe?.method)
   if (probe !== undefined && method?.kind !== 'query')
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${source} cannot use the probe ${probe.method}, because ${facts.newClass} has no query of that name. Its queries are: ${namesOfQueries(facts)}.`
     )
   return health
@@ -120,8 +116,5 @@ function namesOfQueries({ contract }: ModuleFacts): string {
 export function assertStillSupported(source: string, ...upgrade: Parameters<typeof removedFeatureOf>): void {
   const removed = removedFeatureOf(...upgrade)
   if (removed !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `${source} needs ${removed.what}, which Instar no longer supports: ${removed.instead}.`
-    )
+    throw badInput(`${source} needs ${removed.what}, which Instar no longer supports: ${removed.instead}.`)
 }

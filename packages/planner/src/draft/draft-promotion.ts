@@ -5,7 +5,6 @@ import {
   classesAt,
   entryOf,
   getsVersion,
-  InstarError,
   newestOf,
   promotedVersionOf,
   stableChannel,
@@ -16,14 +15,12 @@ import {
 import { canTakeOver, furtherSourceVersionsOf, hasSameContracts } from './channel-checks.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import type { ModuleFrom } from './superseding.js'
+import { undecidedSourceVersions, type ModuleFrom } from './superseding.js'
 import { admittedPeersOf, badVersionsOf, haltOf, serviceVersionAt, troubleAt } from '../roll-out/roll-out.js'
-import type { Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
+import { badInput, type Knowledge, type ReleaseTerms, type RepairOptions } from './inputs.js'
 import { checkDraft } from './draft-release.js'
 import { askAtOnce, type Question } from './questions.js'
-import { publishedCodeAt } from './steps.js'
-import { undecidedSourceVersions } from './transforms.js'
-import { stepQuestions } from './step-questions.js'
+import { publishedCodeAt, stepQuestions } from './steps.js'
 
 /** The author's choices for a promotion. */
 export type PromotionChoices = Omit<ReleaseTerms, 'title'> & RepairOptions
@@ -33,10 +30,7 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
   const { log, status } = knowledge
   assertSound(promoted, knowledge)
   if (given.from?.some(({ entry = 'none' }) => entry !== 'none'))
-    throw new InstarError(
-      'BadInput',
-      'A promotion has no modules of its own: give --from only a version, or use instar release.'
-    )
+    throw badInput('A promotion has no modules of its own: give --from only a version, or use instar release.')
   return askAtOnce(given, async choices => {
     const { reads = [] } = choices
     const { hints, ...place } = choosePlace(log, status, choices, promoted)
@@ -89,7 +83,7 @@ async function draftWithCode(
 /** What has not passed does not spread (promise E). */
 function assertSound(version: number, { log, status }: Knowledge): void {
   if (version > log.length || updateAt(log, version) !== undefined)
-    throw new InstarError('BadInput', `The service has no version ${version}: see instar status --history.`)
+    throw badInput(`The service has no version ${version}: see instar status --history.`)
   const by = supersederOf(log, version)
   const bad = channelsOf(entryOf(log, version).descriptor)
     .flatMap(channel => badVersionsOf(log, status, channel))
@@ -103,8 +97,7 @@ function assertSound(version: number, { log, status }: Knowledge): void {
       ? (haltOf(status, version) ?? bad?.cause ?? trouble)
       : `Version ${by} supersedes version ${version}`
   if (cause !== undefined)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${cause}. Promote a repair instead${by === undefined ? `, or first run instar resume ${bad?.version ?? version}` : ''}.`
     )
 }
@@ -126,13 +119,11 @@ function fixQuestions(
   const ancestry = ancestryOf(log, [promoted])
   return Object.entries(channels ?? { [stableChannel]: mainBase }).flatMap(([channel, base]) => {
     if (newestOf(log, channel) !== undefined && ancestryOf(log, [base]).includes(promoted))
-      throw new InstarError(
-        'BadInput',
+      throw badInput(
         `The channel ${channel} already has the changes of version ${promoted}. To go back to that code, use instar revert.`
       )
     if (!hasSameContracts(log, base, promoted))
-      throw new InstarError(
-        'BadInput',
+      throw badInput(
         `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
       )
     const release = serviceVersionAt(log, base)

@@ -5,7 +5,6 @@ import {
   channelsOf,
   classesAt,
   getsVersion,
-  InstarError,
   isSameJson,
   newestOf,
   plural,
@@ -21,15 +20,21 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
-import { type ModuleFrom } from './superseding.js'
+import { assertTransformIsForStable, undecidedSourceVersions, type ModuleFrom } from './superseding.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import { baseQuestions, checkPaths, furtherSourceVersionsOf, repairQuestions } from './channel-checks.js'
 import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
-import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
+import {
+  badInput,
+  type BuiltClass,
+  type BuiltProgram,
+  type Knowledge,
+  type ReleaseTerms,
+  type RepairOptions
+} from './inputs.js'
 import { askAtOnce, assertAnswered, type Question } from './questions.js'
-import { assertTransformIsForStable, undecidedSourceVersions } from './transforms.js'
 import { canSkip } from '../roll-out/predictions.js'
-import { stepQuestions } from './step-questions.js'
+import { stepQuestions } from './steps.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -153,8 +158,7 @@ function withFurtherSourceVersions(
   const converting = main.find(({ facts }) => facts.compatible && facts.transform !== 'none')
   const other = reads.find(each => !parents.includes(each))
   if (converting !== undefined && other !== undefined)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
     )
   const sourceVersions = [
@@ -200,13 +204,11 @@ async function inheritedProgram(
 ): Promise<BuiltClass> {
   const [first, ...others] = [...classesAt(log, base).values()].filter(each => each.program !== undefined)
   if (first === undefined || others.length > 0)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
     )
   if (classesAt(log, sourceVersion).get(first.newClass)?.contract !== first.contract)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `${folder} would get the contract of version ${base}, but version ${sourceVersion} has another one. Release the module with the upgrade again, or first take version ${base} back with instar revert.`
     )
   return published.at(first.newClass, base)

@@ -3,7 +3,6 @@ import {
   channelsOfLog,
   classesAt,
   entryOf,
-  InstarError,
   isRevertible,
   isRevertibleToSnapshot,
   isSameJson,
@@ -26,7 +25,7 @@ import {
   serviceVersionAt,
   type PeerProgress
 } from '../roll-out/roll-out.js'
-import type { Knowledge, ReleaseTerms } from './inputs.js'
+import { badInput, type Knowledge, type ReleaseTerms } from './inputs.js'
 import { assertNotBlocked } from './channel-checks.js'
 import { publishedCodeAt } from './steps.js'
 import { stepHints } from '../roll-out/predictions.js'
@@ -59,10 +58,7 @@ export interface RevertTarget {
 export function channelsToRevert(log: VersionLog, named: readonly string[] = channelsOfLog(log)): readonly string[] {
   const newest = Math.max(...named.map(each => newestOf(log, each) ?? 0))
   if (newest > 0) return channelsOfLog(log).filter(each => newestOf(log, each) === newest)
-  throw new InstarError(
-    'BadInput',
-    `There is nothing to revert, because the channel ${named.join(' or ')} has no release.`
-  )
+  throw badInput(`There is nothing to revert, because the channel ${named.join(' or ')} has no release.`)
 }
 
 /** Returns what a revert takes back. @throws InstarError BadInput if there is nothing to revert, or `on` does not work */
@@ -79,8 +75,7 @@ export function revertTargetOf(
   // One kind of rollback can fail at a peer, and the authors then try the other.
   const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
   if (on !== undefined) assertPossible(on, log, place, members)
@@ -143,17 +138,14 @@ function revertDataAt(log: VersionLog, name: string, version: number, place: Pla
 function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnPath, members: readonly PeerProgress[]): void {
   const upgraded = members.filter(each => each.reachable && each.running > place.mainBase)
   if (on === 'snapshot' && upgraded.some(each => updateAt(log, each.running) !== undefined))
-    throw new InstarError(
-      'BadInput',
-      `--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`
-    )
+    throw badInput(`--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`)
   for (const version of place.supersedes)
     for (const name of classesAt(log, version).keys()) if (revertDataAt(log, name, version, place).includes(on)) return
   const which =
     on === 'current'
       ? 'whose contract has not changed'
       : 'that is not replicated, and was not released with --back none'
-  throw new InstarError('BadInput', `--on ${on} works only for a program ${which}: run instar revert without --on.`)
+  throw badInput(`--on ${on} works only for a program ${which}: run instar revert without --on.`)
 }
 
 function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgress, mainBase: number): boolean {

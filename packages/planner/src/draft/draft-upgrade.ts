@@ -10,12 +10,13 @@ import {
   entryOf,
   findLineage,
   flawOfChannels,
-  InstarError,
   isSameJson,
   isStepFile,
   leastRecord,
+  lowestServable,
   missingSteps,
   neededSteps,
+  pastChain,
   routelessBundleId,
   soakMsOf,
   stableChannel,
@@ -24,6 +25,8 @@ import {
   traitsOf,
   unlessCode,
   updateAt,
+  upgradeAt,
+  versionBefore,
   withRuntime,
   type ClassUpgrade,
   type Descriptor,
@@ -42,10 +45,9 @@ import {
   type ModuleFrom,
   isChosen
 } from './superseding.js'
-import { twinHints } from './twin-hints.js'
 import { parentsOfPlace } from './place-on-path.js'
 import { admittedPeersOf, livePeersOf, runsService } from '../roll-out/roll-out.js'
-import { routelessClass, withoutUpgrade, type Knowledge, type ReleaseTerms } from './inputs.js'
+import { badInput, routelessClass, withoutUpgrade, type Knowledge, type ReleaseTerms } from './inputs.js'
 import { rollbackModeOf } from './rollback-mode.js'
 import { draftSteps, type StepSources } from './steps.js'
 import { stepHints } from '../roll-out/predictions.js'
@@ -108,10 +110,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   }
   const flaw = flawOfChannels(draft)
   if (flaw !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `This release is not possible: ${flaw}. Keep the contract, or add ${stableChannel} to --channel.`
-    )
+    throw badInput(`This release is not possible: ${flaw}. Keep the contract, or add ${stableChannel} to --channel.`)
   const descriptor = withRuntime(withContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCallsServed(extended, admittedPeersOf(status))
@@ -166,8 +165,7 @@ function withWholeUpgrades(built: readonly BuiltUpgrade[], { log, place }: Upgra
   const required = [...parentsOfPlace(place), ...chosen.map(each => each.sourceVersion)]
   const needed = partial.find(each => required.includes(each))
   if (needed === undefined) return built.filter(each => !partial.includes(each.sourceVersion))
-  throw new InstarError(
-    'BadInput',
+  throw badInput(
     `The versions ${mainBase} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
   )
 }
@@ -179,8 +177,7 @@ function stepsOfRelease(built: readonly BuiltUpgrade[], init: UpgradeInit): Stat
   return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, upgrades]) => {
     const [files = {}, ...others] = upgrades.map(each => each.module.builtProgram?.steps ?? {})
     if (others.some(each => !isSameJson(each, files)))
-      throw new InstarError(
-        'BadInput',
+      throw badInput(
         `The folders of ${className} in this release have different steps: give all of them the same files.`
       )
     const steps = draftSteps(files, upgrades.map(each => lineageOf(each, init.log)).find(Boolean), init)
@@ -217,10 +214,7 @@ function assertOneContract(modules: readonly ModuleFrom[]): void {
     const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
     const { difference } = compareContracts(first.facts.contract, module.facts.contract)
     if (difference !== undefined)
-      throw new InstarError(
-        'BadInput',
-        `${module.source} must lead to the same contract as ${first.source}, but ${difference}.`
-      )
+      throw badInput(`${module.source} must lead to the same contract as ${first.source}, but ${difference}.`)
   }
 }
 
@@ -277,8 +271,7 @@ async function isInstalled(
   if (difference === undefined) return false
   if (compareContracts(running.facts.contract, contract).difference === undefined) return true
   if (isChosen(module)) return false
-  throw new InstarError(
-    'BadInput',
+  throw badInput(
     `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
   )
 }
@@ -291,8 +284,7 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
   const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
   // Without the flag, a rollback would give a member of the cluster an old copy of its files.
   if (traitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
   const ofClass = stated.find(each => each.className === newClass)
@@ -324,4 +316,37 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
       ...defined({ notAfter: toIsoEnd(init.nowMs + (init.retireBy ?? Infinity)) })
     }
   }
+}
+
+/**
+ * Returns warnings about effects on earlier twins that an author may not expect.
+ *
+ * @param log all versions, with the new upgrade as the last one
+ * @param lowestServed the lowest version that a live peer serves
+ */
+export function twinHints(log: VersionLog, lowestServed: number): string[] {
+  return [...supersededTwinHints(log), ...servedTwinHints(log, lowestServed)]
+}
+
+/** A peer that has not upgraded to a superseded twin deletes the twin's state. */
+function supersededTwinHints(log: VersionLog): string[] {
+  return (log.at(-1)?.descriptor.supersedes ?? [])
+    .filter(version => entryOf(log, version).descriptor.classes.some(({ future }) => future === 'twin'))
+    .map(
+      version =>
+        `Version ${version} is a twin. Peers that serve it, but have not upgraded to it, will lose the data that only this version can store.`
+    )
+}
+
+/** An upgrade that keeps the contract retires an older twin if it has a transform. */
+function servedTwinHints(log: VersionLog, lowestServed: number): string[] {
+  const version = log.length
+  return [...classesAt(log, version).keys()].flatMap(className => {
+    const lineage = findLineage(log, className)
+    if (lineage === undefined || upgradeAt(log, lineage, version)?.compatible !== true) return []
+    const { found } = pastChain(log, lineage, versionBefore(log, lineage, version), lowestServed)
+    const twin = found.find(({ upgrade }) => upgrade.past === 'twin')?.version
+    if (twin === undefined || lowestServable(log, lineage, version) < twin) return []
+    return `Peers still serve version ${versionBefore(log, lineage, twin)} of ${className} with a twin. This transform retires that version, so upgrade its callers first. Otherwise they get Retired, and their queued calls are dropped.`
+  })
 }

@@ -3,6 +3,7 @@
 import type { BuiltBundle, ModuleFacts, ProgramFiles } from '@instar/bundler'
 import {
   defined,
+  InstarError,
   type ClassUpgrade,
   type Health,
   type Needs,
@@ -97,6 +98,11 @@ export interface ReleaseTerms extends UpgradeTerms {
   readonly title: string
   readonly schedule: BuiltSchedule
   readonly nowMs: number
+}
+
+/** Returns the error for code or options that the author must correct. */
+export function badInput(message: string): InstarError {
+  return new InstarError('BadInput', message)
 }
 
 /** The name of the class in the generated module of a program. */

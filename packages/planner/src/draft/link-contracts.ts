@@ -5,7 +5,6 @@ import {
   contractIdOf,
   defined,
   findLineage,
-  InstarError,
   pastChain,
   sha256Hex,
   sourceVersionOf,
@@ -14,10 +13,11 @@ import {
   versionsWithContract,
   type CalledClass,
   type ClassUpgrade,
+  type InstarError,
   type Json,
   type VersionLog
 } from '@instar/core'
-import type { BuiltClass } from './inputs.js'
+import { badInput, type BuiltClass } from './inputs.js'
 
 // A module contains copies of the contracts that it names, and no version numbers. These functions find the published contract for each
 // copy, by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
@@ -47,8 +47,7 @@ export function linkContracts(
   const listed = (facts.simulations ?? []).map((mended, index) => {
     const [version, ...others] = replaced(mended)
     if (version !== undefined && others.length === 0) return { version, index, mended }
-    throw new InstarError(
-      'BadInput',
+    throw badInput(
       `Entry ${index + 1} of \`simulations\` in ${source} matches ${version === undefined ? 'no upgrade' : 'several upgrades'} whose old version peers can serve. It needs the two contracts and the model of exactly one: correct or remove it.`
     )
   })
@@ -83,16 +82,14 @@ export function assertNotRepeated(log: VersionLog, { facts, built, source }: Bui
     each => supersederOf(log, each) === undefined && classesAt(log, each).get(facts.newClass)?.entry === built.entry
   )
   if (version === undefined) return
-  throw new InstarError(
-    'BadInput',
+  throw badInput(
     `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To mend that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
   )
 }
 
 /** Returns the error for a module that calls a contract which no version has. */
 export function unknownContract(source: string, { contract: { name }, version }: CallFacts): InstarError {
-  return new InstarError(
-    'BadInput',
+  return badInput(
     `${source} calls a contract of ${name} that ${version === undefined ? 'no version of the network has' : `version ${version} does not have`}. Its methods and validators must be those of a published contract: import that contract, or publish its class too.`
   )
 }
@@ -107,8 +104,7 @@ function findCalled(log: VersionLog, call: CallFacts, source: string): CalledCla
   const [first, ...others] = found
   if (first === undefined) throw unknownContract(source, call)
   if (others.length === 0) return first
-  throw new InstarError(
-    'BadInput',
+  throw badInput(
     `${source} calls a contract of ${name}, and those of the versions ${found.map(each => each.version).join(' and ')} look the same. Say which one it means: calls: [{ contract, version: ${first.version} }].`
   )
 }

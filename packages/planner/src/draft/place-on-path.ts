@@ -2,22 +2,28 @@
 // ones there. It can also include versions of other channels. Without channels, this is one base and the versions above it.
 import {
   ancestryOf,
+  baseOf,
   belongsTo,
   channelOf,
+  channelsOf,
   channelsOfLog,
+  classesAt,
   entryOf,
+  findLineage,
   hasChannels,
-  InstarError,
+  hasNoPath,
+  lacksUpgrade,
+  newestOf,
   stableChannel,
   updateAt,
   upgradePathOf,
-  type VersionLog,
   upgradePathTo,
-  versionBefore
+  versionBefore,
+  type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { admittedPeersOf, badVersionsOf, newestStableOf } from '../roll-out/roll-out.js'
-import type { RepairOptions } from './inputs.js'
+import { admittedPeersOf, badVersionsOf, newestStableOf, type PeerProgress } from '../roll-out/roll-out.js'
+import { badInput, type RepairOptions } from './inputs.js'
 
 /** The place of the next version on the upgrade path of each of its channels. A *base* is a version that it follows. */
 export interface PlaceOnPath {
@@ -133,13 +139,9 @@ export function choosePlace(
   const place = placeAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
   const unused = options.from?.find(each => !place.channels && each.entry && each.version < place.mainBase)
   if (unused === undefined) return { ...place, hints: [...hints] }
-  return refuse(
+  throw badInput(
     `No peer upgrades from version ${unused.version}, because this release follows version ${place.mainBase}: correct --from or --supersedes.`
   )
-}
-
-function refuse(message: string): never {
-  throw new InstarError('BadInput', message)
 }
 
 function assertVersionsExist(
@@ -148,20 +150,68 @@ function assertVersionsExist(
   channels: readonly string[]
 ): void {
   if (typeof supersedes === 'number' && (supersedes < 2 || supersedes > log.length))
-    refuse(
+    throw badInput(
       `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
     )
   if (typeof supersedes === 'number' && !channels.some(each => belongsTo(log, supersedes, each)))
-    refuse(`Version ${supersedes} is not in the channel ${channels.join(' or ')}: correct --supersedes or --channel.`)
+    throw badInput(
+      `Version ${supersedes} is not in the channel ${channels.join(' or ')}: correct --supersedes or --channel.`
+    )
   for (const version of reads)
-    if (version > log.length) refuse(`The service has no version ${version}: correct --reads.`)
+    if (version > log.length) throw badInput(`The service has no version ${version}: correct --reads.`)
   for (const { version, entry } of from) {
     const isSourceVersion =
       version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
-    if (!isSourceVersion) refuse(`The service has no version ${version}: correct --from.`)
+    if (!isSourceVersion) throw badInput(`The service has no version ${version}: correct --from.`)
     if (entry === undefined && !channelsOfLog(log).some(each => upgradePathOf(log, each).includes(version)))
-      refuse(
+      throw badInput(
         `Version ${version} is superseded, so no release can be built on it: if your code reads its data, write --reads ${version} instead.`
       )
   }
+}
+
+/** The upgrade path of the members of one channel that run the same version. A channel without members has the upgrade path of a newcomer. */
+export interface PathPlan {
+  readonly channel: string
+  readonly running: number
+  readonly peersCount: number
+  /** The versions to come. */
+  readonly versions: readonly number[]
+  /** Set if no upgrades lead to the newest version of the channel. */
+  readonly hasNoPath?: true
+}
+
+type Member = Pick<PeerProgress, 'channel' | 'running'>
+
+/** Lists the upgrade paths in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
+export function planPaths(log: VersionLog, members: readonly Member[]): PathPlan[] | undefined {
+  const { descriptor } = entryOf(log, log.length)
+  const channels = new Set([...channelsOfLog(log), ...members.map(channelOf)])
+  if (descriptor.instar !== undefined || (!hasChannels(log) && channels.size === 1)) return undefined
+  return [...channels].flatMap(channel => {
+    const own = members.filter(each => channelOf(each) === channel && each.running <= log.length)
+    const start = channelsOf(descriptor).includes(channel) ? baseOf(descriptor, channel) : (newestOf(log, channel) ?? 1)
+    const places = own.length === 0 ? [start] : [...new Set(own.map(each => each.running))].sort((a, b) => a - b)
+    return places.map(running => ({
+      channel,
+      running,
+      peersCount: own.filter(each => each.running === running).length,
+      ...pathFrom(log, channel, running)
+    }))
+  })
+}
+
+function pathFrom(log: VersionLog, channel: string, running: number): Pick<PathPlan, 'versions' | 'hasNoPath'> {
+  const lineages = [...classesAt(log, running).keys()]
+    .flatMap(name => findLineage(log, name, running) ?? [])
+    .map(each => ({ ...each, ran: [running], channel }))
+  const path = upgradePathOf(log, channel, running)
+  const isLeft = path.some(
+    version =>
+      entryOf(log, version).descriptor.reverts === undefined &&
+      lineages.some(each => lacksUpgrade(log, each, running, version))
+  )
+  if (isLeft || (newestOf(log, channel) !== undefined && hasNoPath(log, { channel, running })))
+    return { versions: [], hasNoPath: true }
+  return { versions: path }
 }

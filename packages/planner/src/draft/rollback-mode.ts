@@ -1,5 +1,6 @@
-import { flawOfReplicated, InstarError, isOnSameState, stepWords, traitsOf, type ClassUpgrade } from '@instar/core'
+import { flawOfReplicated, isOnSameState, stepWords, traitsOf, type ClassUpgrade } from '@instar/core'
 import type { ClassChange } from './class-change.js'
+import { badInput } from './inputs.js'
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
@@ -24,8 +25,7 @@ export function rollbackModeOf(
       ? `peers would run ${stepWords(steps)}, which only a snapshot can undo, so leave --back out`
       : undefined
   const flaw = ofSteps ?? flawOfReplicated({ ...fields, back }) ?? flawOf(back, fields, reverse !== undefined)
-  if (flaw !== undefined)
-    throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
+  if (flaw !== undefined) throw badInput(`The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
   if (back === 'transform') return { back, ...reverse }
   if (fields.program === undefined) return { back }
   // Remove the program's reverse migration unless the rollback mode is `transform`. It would never run, and would mislead signers.

@@ -1,16 +1,30 @@
 import {
+  ancestryOf,
+  baseOf,
+  channelsOf,
   classesAt,
+  entryOf,
   filesOfProgram,
-  InstarError,
+  findLineage,
+  isOnSameState,
+  isSameJson,
   layoutOf,
+  leastRecord,
+  migrationAt,
+  missingMigrations,
+  sourceVersionOf,
+  stableChannel,
+  stepOfVersion,
+  stepsAt,
   upgradePathTo,
   type ClassUpgrade,
+  type Lineage,
   type Program,
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
 import { defaultSourceVersionsOf, type PlaceOnPath } from './place-on-path.js'
-import type { BuiltClass } from './inputs.js'
+import { badInput, type BuiltClass } from './inputs.js'
 
 // Peers can upgrade to a repair from several versions, its source versions (§4). A module is written for the state of one source version. It is reused only
 // for source versions with the same layout, because the same contract says nothing about the stored data.
@@ -62,8 +76,7 @@ export async function assignSourceVersions(
     if (sourceVersion !== undefined && free.includes(sourceVersion))
       own.push({ sourceVersion, module, change: await changeAt(module, sourceVersion) })
     else if (module.isImplied !== true && !own.some(each => each.module.source === module.source))
-      throw new InstarError(
-        'BadInput',
+      throw badInput(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
@@ -123,8 +136,7 @@ export function assertNotOlderCode(
     return bundles.every(each => published.includes(each))
   })
   if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, sourceVersion)) return
-  throw new InstarError(
-    'BadInput',
+  throw badInput(
     `${source} is the code of version ${last}, but the state of version ${sourceVersion} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --reads ${sourceVersion}.`
   )
 }
@@ -132,4 +144,79 @@ export function assertNotOlderCode(
 /** Returns what identifies the code of a class upgrade. */
 export function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
   return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
+}
+
+// A transform belongs to one upgrade from one version. No later release inherits or includes it, so the author decides what happens to data
+// that has not had it.
+
+/** Returns the versions whose transforms the code of `versions` has, but the state of `sourceVersion` lacks. */
+export function transformsAfter(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
+  return [...classesAt(log, sourceVersion).keys()]
+    .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
+    .flatMap(lineage =>
+      missingMigrations(log, lineage, sourceVersion, versions).filter(each => !isStep(log, lineage, each, each))
+    )
+}
+
+/** Whether the release of `version` needs an earlier migration as a step. */
+function isStep(log: VersionLog, lineage: Lineage, migration: number, version: number): boolean {
+  return leastRecord(stepsAt(log, lineage, version)).includes(stepOfVersion(migration))
+}
+
+/** Refuses a new transform outside the stable channel, because no promotion could take it along. @throws InstarError BadInput */
+export function assertTransformIsForStable(log: VersionLog): void {
+  const { descriptor } = entryOf(log, log.length)
+  const hasTransform = (version: number): boolean =>
+    transformsAfter(log, baseOf(descriptor), [version]).includes(version)
+  if (channelsOf(descriptor).includes(stableChannel)) return
+  if (!hasTransform(log.length) || descriptor.supersedes.some(hasTransform)) return
+  throw badInput(
+    `Only a release that is also for the channel ${stableChannel} can bring a transform: add ${stableChannel} to --channel${descriptor.classes.some(each => each.program) ? ', or write it as a step in `migrations`' : ''}.`
+  )
+}
+
+/**
+ * Returns the source versions at which the release would leave a transform out, or could run it twice.
+ *
+ * @param log ends with the release
+ * @param builtOn the versions whose code the release continues
+ * @param decided the source versions for which the author has named a module, or has said that the code reads them
+ */
+export function undecidedSourceVersions(
+  log: VersionLog,
+  builtOn: readonly number[],
+  decided: readonly number[]
+): Array<{ sourceVersion: number; cause: string }> {
+  const { version, classes, supersedes } = entryOf(log, log.length).descriptor
+  const parents = builtOn.filter(each => !supersedes.includes(each))
+  const kept = ancestryOf(log, parents)
+  return classes.flatMap(upgrade => {
+    const { oldClass = '', compatible, contract, transform } = upgrade
+    const sourceVersion = sourceVersionOf(upgrade, version)
+    const lineage = findLineage(log, oldClass, sourceVersion)
+    if (lineage === undefined || decided.includes(sourceVersion) || supersedes.includes(sourceVersion)) return []
+    const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, sourceVersion).get(oldClass)))
+    const lacked = missingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
+      const earlier = migrationAt(log, lineage, each)
+      if (isStep(log, lineage, each, version)) return false
+      // The module that leads to a contract brings the transform of that change.
+      if (kept.includes(each)) return !isStep(log, lineage, each, each) && (compatible || earlier?.compatible)
+      return isOnSameState(upgrade) && earlier?.contract === contract && !isOldCode
+    })
+    if (lacked !== undefined)
+      return {
+        sourceVersion,
+        cause: `Version ${lacked} converts the data, but this release would leave that out at peers with version ${sourceVersion}.`
+      }
+    if (!compatible || transform === 'none') return []
+    const { reverts, classes: before } = entryOf(log, sourceVersion).descriptor
+    const reverted = before.map(each => sourceVersionOf(each, sourceVersion))
+    const [had] =
+      reverts === undefined
+        ? parents.flatMap(each => transformsAfter(log, each, [sourceVersion]))
+        : transformsAfter(log, sourceVersion, reverted)
+    if (had === undefined) return []
+    const cause = `Peers with version ${sourceVersion} may have had the transform of version ${had}, which this release could repeat.`
+    return { sourceVersion, cause }
+  })
 }
