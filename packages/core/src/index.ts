@@ -133,7 +133,6 @@ export {
   peerIdText,
   simulationModels,
   stateKinds,
-  transformKinds,
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
@@ -151,8 +150,8 @@ export {
 } from './descriptor/schedule.js'
 export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
 export { usedFeatures, withRuntime, type Feature } from './descriptor/features.js'
-export { firstTooNew } from './version-log/needed-instar.js'
-export type { Needs } from './descriptor/needs.js'
+export { firstTooNew } from './version-log/version-log.js'
+export type { Needs } from './descriptor/descriptor.js'
 export {
   canRun,
   instarVersion,
@@ -212,8 +211,7 @@ export {
   type UpgradeStep,
   type Rollback
 } from './host-plan/host-plan.js'
-export { canExtendChain } from './host-plan/can-extend-chain.js'
-export { futureChain, lowestServable, pastChain, pastCodeOf } from './host-plan/servable.js'
+export { canExtendChain, futureChain, lowestServable, pastChain, pastCodeOf } from './host-plan/servable.js'
 export { decodeJournal, encodeJournalRecord } from './codec/journal-record.js'
 export {
   comparePhases,
@@ -235,7 +233,7 @@ export { firstClosed, gatesOf } from './gates/all-gates.js'
 export { awaitedGroup, groupWords, leftOutWords, limitGate } from './gates/limit-gate.js'
 export { slotViewOf } from './hosting/standing.js'
 export { limitedGroups, type Group } from './roster/slots.js'
-export { healthGate } from './gates/health-gate.js'
+export { alarmingFailures, healthGate, pausingPeers } from './gates/health-gate.js'
 export { gates, namePeers, type GateState } from './state/gate.js'
 export { nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
@@ -244,7 +242,6 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
-export { pausingPeers, alarmingFailures } from './gates/pause.js'
 export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
 export {
   guides,
@@ -267,11 +264,11 @@ export {
 export { adviceHere, inconclusiveWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
 export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
-export type { OperatorOrder, Remedy } from './problems/remedies.js'
-export { carriedStops, lacksConsent, localStopOf, type StoredStops } from './state/local-stops.js'
-export { compactEntries } from './lifecycle/start/compact.js'
+export type { OperatorOrder, Remedy } from './problems/advice.js'
+export { carriedStops, lacksConsent, localStopOf, type StoredStops } from './state/stop.js'
+export { compactEntries } from './lifecycle/start.js'
 export { divergedAt, floorOf, rollbackTargetOf } from './state/history.js'
-export { snapshotRevertOf } from './state/snapshot-revert.js'
+export { snapshotRevertOf } from './state/stop.js'
 export { haltOrForkOf, divergedWords, isLeftBehind, updateStopOf, serviceHaltOf, mayInstall } from './state/stop.js'
 export {
   backoffMs,
@@ -294,13 +291,11 @@ export {
   type AnswerFigures,
   type InconclusiveRehearsal
 } from './health/inconclusive.js'
-export { badVerdictOf, judgedVersionOf, untestedVersionOf } from './hosting/judged-version.js'
-export { whyInconclusive } from './hosting/why-inconclusive.js'
+export { badVerdictOf, judgedVersionOf, untestedVersionOf, whyInconclusive } from './hosting/judged-version.js'
 export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
-export type { CallFigures, FailedCall, FailedOutgoingCall } from './health/error-rate.js'
+export type { CallFigures, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
-export type { ProbeOutcome } from './health/probes.js'
 export type { Now } from './now.js'
 export {
   hasWaves,
@@ -323,7 +318,7 @@ export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearse
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
-export { flawOfCertificate, hasService, isOfClass, noClass, type Admission } from './roster/admission.js'
+export { flawOfCertificate, hasService, isOfClass, noClass, type Admission } from './roster/entry.js'
 export {
   admittedPeers,
   announcedProgress,
@@ -371,9 +366,7 @@ export {
   type VersionLog,
   updateAt
 } from './version-log/version-log.js'
-export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
-export { keptForMember } from './lifecycle/retire/needed.js'
-export { whyNotRestored } from './lifecycle/retire/old-states.js'
+export { keptForMember, previewCleanUp, whyNotCleaned, whyNotRestored, type Staying } from './lifecycle/retire/clean.js'
 export { refusedVersion, currentAndPendingUpgrades } from './hosting/programs.js'
 export { isRevertible, isRevertibleToSnapshot, lacksUpgrade, layoutOf } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
@@ -387,7 +380,7 @@ export {
   grantWords,
   hasContainers
 } from './descriptor/container.js'
-export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/databases.js'
+export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/volumes.js'
 export {
   committedRelease,
   updateProgressIn,

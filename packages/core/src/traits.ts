@@ -1,4 +1,4 @@
-import { databasesOf, requiredConfigOf } from './descriptor/databases.js'
+import { databasesOf, requiredConfigOf } from './descriptor/volumes.js'
 import { readyMsDefault, type Program } from './descriptor/program.js'
 
 /** The ways in which the rules treat classes, programs and replicated programs differently. */

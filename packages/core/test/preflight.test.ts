@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { canRunOn } from '../src/descriptor/needs.js'
+import { canRunOn } from '../src/descriptor/descriptor.js'
 import { type ClassUpgrade, type MachineFacts, wholeWords } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'

@@ -27,7 +27,7 @@ import {
   type SelfFacts,
   type VersionProgress
 } from '../src/index.js'
-import { turnMs, waitedMs } from '../src/lifecycle/schedule/wait-times.js'
+import { turnMs, waitedMs } from '../src/lifecycle/schedule/schedule-peers.js'
 import { classNameAt, upgradeAt, type Lineage } from '../src/version-log/version-log.js'
 
 const idOf = ({ announcement }: RosterEntry): string => announcement.peer

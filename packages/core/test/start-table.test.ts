@@ -71,7 +71,7 @@ function outcome(state: PeerState): string {
 }
 
 // The expected outcome of a restart, by the last phase of version 2 in the journal. `old` applies if the stored state is at version 1, and
-// `moved` applies if it is at version 2. src/lifecycle/start/start.ts documents the same table.
+// `moved` applies if it is at version 2. src/lifecycle/start.ts documents the same table.
 const table: ReadonlyArray<[journal: Phase | undefined, running: number, old: string, moved: string]> = [
   [undefined, 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['known', 1, 'runs 1, 2 is rehearsing', 'damaged'],

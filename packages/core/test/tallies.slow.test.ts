@@ -13,8 +13,7 @@ import {
   type Announcement
 } from '../src/index.js'
 import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
-import { schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
-import { noteWaits } from '../src/lifecycle/schedule/wait-times.js'
+import { noteWaits, schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
 import { certificate, claim } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'

@@ -1,11 +1,10 @@
 import { traitsOf } from '../traits.js'
 import { durationWords } from '../words.js'
-import { databasesOf } from './databases.js'
+import { coverageWords, databasesOf } from './volumes.js'
 import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade, InstarUpdate } from './descriptor.js'
 import { healthWords } from '../health/policy.js'
 import { obstacleToOverlap } from './overlap.js'
-import { coverageWords } from './volumes.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */
 export interface UpgradeWords {

@@ -1,6 +1,6 @@
 import type { Now } from '../now.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { type GateName, type GateState } from '../state/gate.js'
+import { type ClosedGate, type GateName, type GateState } from '../state/gate.js'
 import { healthGate } from './health-gate.js'
 import { limitGate, updateLimitGate } from './limit-gate.js'
 import { scheduleGate } from './schedule-gate.js'
@@ -31,11 +31,7 @@ export function gatesOf(state: PeerState, progress: VersionProgress, now: Now): 
 }
 
 /** Returns the first closed gate, if there is one. The limit comes last, because a peer asks for a slot only when nothing else stops it. */
-export function firstClosed(
-  state: PeerState,
-  progress: VersionProgress,
-  now: Now
-): Extract<GateState, { open: false }> | undefined {
+export function firstClosed(state: PeerState, progress: VersionProgress, now: Now): ClosedGate | undefined {
   const closed = gatesOf(state, progress, now).flatMap(gate => (gate.state.open ? [] : gate.state))
   return closed.find(({ gate }) => gate !== 'limit') ?? closed[0]
 }

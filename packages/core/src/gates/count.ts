@@ -1,17 +1,17 @@
-import type { Announcement } from '../announcement/announcement.js'
+import { reportsFailure, reportsTrouble, type Announcement } from '../announcement/announcement.js'
 import type { Now } from '../now.js'
 import type { PeerState } from '../state/state.js'
 import { conflictAt } from '../state/history.js'
-import { classKey, type CountedPeer } from '../roster/counted-peer.js'
-import { isAdmitted } from '../roster/entry.js'
-import { firstDifference } from '../roster/same-history.js'
-import { SortedList } from '../roster/sorted-list.js'
-import { byId, type RosterQuery, type Tallies } from '../roster/tally.js'
+import { byId, classKey, firstDifference, type CountedPeer, type RosterQuery, type Tallies } from '../roster/tally.js'
+import { announcedProgress, announcesSkip, isAdmitted } from '../roster/entry.js'
+import { SortedList, type Sequence } from '../roster/sorted-list.js'
 import { updateProgressIn } from '../hosting/releases.js'
-import { isStopped } from '../phase.js'
-import { updateAt, hasChannels } from '../version-log/version-log.js'
-import { updatingClass } from '../state/terms.js'
+import { isStopped, type PastFailure } from '../phase.js'
+import { hasChannels, updateAt } from '../version-log/version-log.js'
+import { termsAt, updatingClass } from '../state/terms.js'
 import { channelOf, getsVersion } from '../version-log/channels.js'
+import { defined } from '../primitives/defined.js'
+import type { InconclusiveTrial } from '../health/inconclusive.js'
 
 /** How many peers must report a problem to stop an upgrade, as a fraction of the admitted peers. Each class is counted separately. */
 export const stoppingShare = 0.05
@@ -85,7 +85,7 @@ export function isInRollOut(
 }
 
 /** Returns the key under which this peer counts in the roll-out of a version; see `CountedPeer.objectsIn`. */
-export function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
+function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
   return updateAt(log, version) === undefined ? lineage && classKey(lineage) : updatingClass
 }
 
@@ -119,15 +119,11 @@ export function stoppingClasses(
   now: Now,
   objections: RosterQuery<string>
 ): Array<[key: string, peers: SortedList<string>]> {
+  const { version } = objections
   const objecting = countInRollOut(state, now, objections)
   if (objecting.size === 0) return []
-  const admitted = countInRollOut(state, now, {
-    name: 'admitted',
-    version: objections.version,
-    keyOf: peer => (peer.isReachable ? peer.objectsIn : undefined),
-    listing: byId
-  })
-  const own = ownClassKey(state, objections.version)
+  const admitted = countInRollOut(state, now, { name: 'admitted', version, ...byClass(peer => peer.isReachable) })
+  const own = ownClassKey(state, version)
   return [...objecting]
     .filter(
       ([key, peers]) => peers.length >= stoppingShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
@@ -137,13 +133,8 @@ export function stoppingClasses(
 
 /** Counts the other admitted peers that run this peer's class in its channel, and share its history up to this version. */
 export function admittedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
-  return peersWhere(
-    state,
-    now,
-    'admitted of own class',
-    version,
-    peer => peer.isOwnClass && isInRollOut(state, peer, version)
-  ).length
+  const isCounted = (peer: CountedPeer) => peer.isOwnClass && isInRollOut(state, peer, version)
+  return peersWhere(state, now, 'admitted of own class', version, isCounted).length
 }
 
 /** Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known. */
@@ -164,4 +155,93 @@ export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: No
   if (peer === state.config.peer) return true
   const entry = state.roster.get(peer)
   return entry !== undefined && isAdmitted(state, entry, now)
+}
+
+/** Says which reported failures and inconclusive results of one version count. The health gate, the schedules and the status all use it. */
+export interface Failures {
+  /** Changes whenever the answers can change. Use it as the `parameter` of a roster query. */
+  readonly parameter: unknown
+  /** Whether the peer reports a failure that counts. */
+  readonly hasFailed: (peer: CountedPeer) => boolean
+  /** Whether the peer is live, and reports an inconclusive trial that counts. */
+  readonly isInconclusive: (peer: CountedPeer) => boolean
+  /** Whether the peer reports a failure or an inconclusive result, but a resume has taken the peer out of the count. */
+  readonly isExcused: (peer: CountedPeer) => boolean
+}
+
+export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: number): Failures {
+  const resumed = resumedHere.get(version)
+  const order = resumed?.isByOperator === false ? resumed.order : undefined
+  const reportOf = ({ entry, announcement, objectsAs }: CountedPeer) => {
+    const progress = announcedProgress(announcement, version)
+    if (progress === undefined || !reportsTrouble(progress)) return 'none'
+    // A version has no code that could fail at a class that it does not change.
+    if (termsAt(log, objectsAs, version) === undefined) return 'none'
+    // The resume will also reach a peer that has caught the version. That peer then upgrades, so it must stay in its wave.
+    if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
+    if (progress.isExcused === true) return 'excused'
+    const report = reportsFailure(progress) ? 'failed' : 'inconclusive'
+    // An operator's resume does not end the wait for an inconclusive result, because only the authors can (promise E).
+    if (report === 'inconclusive' && resumed?.isByOperator === true && progress.afterResume === resumed.order)
+      return report
+    // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
+    if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
+    return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'
+  }
+  return {
+    parameter: resumed,
+    hasFailed: peer => reportOf(peer) === 'failed',
+    isInconclusive: peer => peer.isReachable && reportOf(peer) === 'inconclusive',
+    isExcused: peer => reportOf(peer) === 'excused'
+  }
+}
+
+/** Selects the peers at which a version has failed, by class. */
+export function whoFailed(state: Readonly<PeerState>, version: number): RosterQuery<string> {
+  const { parameter, hasFailed } = failuresOf(state, version)
+  return { name: 'failed', version, parameter, ...byClass(hasFailed) }
+}
+
+/** Returns the part of a query that lists the ids of the matching peers, by the class in which their objections count. */
+function byClass(matches: (peer: CountedPeer) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
+  return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: byId }
+}
+
+/** Returns the live peers whose trial of a version is inconclusive, by class. It omits a class in which a peer has passed with real calls. */
+export function inconclusivePeers(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now
+): Map<string, SortedList<string>> {
+  const { parameter, isInconclusive, hasFailed } = failuresOf(state, version)
+  const select = (name: string, matches: (peer: CountedPeer) => boolean) =>
+    countInRollOut(state, now, { name, version, parameter, ...byClass(matches) })
+  const inconclusive = new Map(select('inconclusive', isInconclusive))
+  // No peer announces whether calls have tested an update of Instar.
+  if (inconclusive.size === 0 || updateAt(state.log, version) !== undefined) return inconclusive
+  const passed = select(
+    'tested',
+    peer =>
+      Math.min(peer.announcement.tested ?? 0, peer.committed) >= version &&
+      !hasFailed(peer) &&
+      !announcesSkip(peer.announcement, version)
+  )
+  for (const key of passed.keys()) inconclusive.delete(key)
+  if (state.lineage !== undefined && (state.tested ?? 0) >= version) inconclusive.delete(classKey(state.lineage))
+  return inconclusive
+}
+
+/** Returns the peers of this peer's class whose inconclusive trial holds the later waves. */
+export function inconclusiveInOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  return inconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
+}
+
+/** Returns the fields by which other peers know whether a resume order covers a failure at this peer, or else this `doubt`. */
+export function resumeMarksOf(
+  { resumedHere }: PeerState,
+  version: number,
+  doubt?: InconclusiveTrial
+): Omit<PastFailure, 'phase'> {
+  const { order, isExcused } = resumedHere.get(version) ?? {}
+  return defined({ afterResume: order, isExcused: isExcused === true || doubt?.isExcused })
 }

@@ -1,18 +1,17 @@
-import { isFailurePhase, type Phase, phaseWords } from '../phase.js'
+import { isFailurePhase, phaseWords, type Phase } from '../phase.js'
 import { hasFailedWidely } from '../health/judge.js'
 import type { Now } from '../now.js'
-import { newestKnown, type PeerState } from '../state/state.js'
-import type { CountedPeer } from '../roster/counted-peer.js'
+import { isWaived, newestKnown, type PeerState, type VersionProgress } from '../state/state.js'
+import { byId, type CountedPeer, type RosterQuery } from '../roster/tally.js'
 import { phaseAt } from '../roster/entry.js'
-import { whoFailed } from './failures.js'
-import { countInRollOut, stoppingClasses } from './count.js'
-import { byId, type RosterQuery } from '../roster/tally.js'
+import { countInRollOut, inconclusiveInOwnClass, inconclusivePeers, stoppingClasses, whoFailed } from './count.js'
 import { trialPolicy } from '../state/policy.js'
 import { supersederOf, updateAt, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { inSentence } from '../reason.js'
 import { channelOf } from '../version-log/channels.js'
-import { isWaived } from '../state/approval.js'
+import { pausedByOf } from '../announcement/announcement.js'
+import { joined, type Sequence, type SortedList } from '../roster/sorted-list.js'
 
 const untried: ReadonlySet<Phase> = new Set<Phase>([
   'known',
@@ -41,17 +40,9 @@ export function healthGate(state: PeerState, version: number, now: Now, own = st
   if (updateAt(state.log, version) !== undefined && !own?.isUpdate) return open
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
-    return closed(
-      'health',
-      '§1',
-      inSentence(
-        cause,
-        clause =>
-          `version ${version} failed here (${phaseWords(own.phase)}): ${clause}; \`instar resume --local ${version}\` tries it again`
-      ),
-      [state.config.peer],
-      { kind: 'failures' }
-    )
+    const failed = `version ${version} failed here (${phaseWords(own.phase)})`
+    const why = inSentence(cause, clause => `${failed}: ${clause}; \`instar resume --local ${version}\` tries it again`)
+    return closed('health', '§1', why, [state.config.peer], { kind: 'failures' })
   }
   if (isWaived(own, 'pause')) return open
   const failed = tooMany(state, now, whoFailed(state, version))
@@ -112,4 +103,67 @@ function whoLeft(state: PeerState, version: number): RosterQuery<string> {
     keyOf: peer => (hasMovedOn(peer) ? peer.objectsIn : failed.keyOf(peer)),
     listing: byId
   }
+}
+
+// Failures at other peers pause a roll-out through the schedule or through the health gate. An inconclusive trial pauses the later
+// waves of its class in the same way. The deadline ends no such pause.
+
+/** Whether failures or inconclusive results at other peers keep this peer from upgrading to a version, or from committing it. */
+export function isPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  if (isFailurePhase(progress.phase)) return false
+  const gate = healthGate(state, progress.version, now, progress)
+  return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
+}
+
+/** Whether the last decision of the schedule, or of the introduction's waves, was to wait because of failures or inconclusive results. */
+export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
+  return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
+}
+
+/** Whether the schedule has paused the roll-out, or may do so once it has seen the newest announcements. */
+export function mayBePaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  const { version } = progress
+  const failed = countInRollOut(state, now, whoFailed(state, version))
+  if (failed.size === 0 && inconclusiveInOwnClass(state, version, now).length === 0) return false
+  return progress.schedule?.rosterRevision !== state.rosterRevision || isPausedBySchedule(progress)
+}
+
+/**
+ * Returns the other peers at which a version has failed, if every operator should know: the failures have paused the roll-out at some peer,
+ * or are a noticeable share of a class. Otherwise the list is empty.
+ */
+export function alarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  const query = whoFailed(state, version)
+  const failed = [...countInRollOut(state, now, query).values()]
+  if (failed.length === 0) return []
+  return hasPaused(state, version, now, failed) || stoppingClasses(state, now, query).length > 0 ? joined(failed) : []
+}
+
+/** Returns the other peers whose trial of a version is inconclusive, if that has paused the roll-out at some peer. Otherwise the list is empty. */
+export function pausingPeers(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  const inconclusive = [...inconclusivePeers(state, version, now).values()]
+  return inconclusive.length > 0 && hasPaused(state, version, now, inconclusive) ? joined(inconclusive) : []
+}
+
+/** Whether the roll-out is paused here, or another peer announces a pause because of one of these peers. */
+function hasPaused(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now,
+  causes: ReadonlyArray<SortedList<string>>
+): boolean {
+  const named = countInRollOut(state, now, {
+    name: 'paused by',
+    version,
+    keyOf({ announcement: { peer, versions } }) {
+      const [by] = versions.filter(each => each.version === version).map(pausedByOf)
+      return by === peer ? undefined : by
+    },
+    listing: byId
+  })
+  const own = state.versions.get(version)
+  return (
+    ((own?.phase === 'waiting' || own?.phase === 'rehearsing') && isPausedBySchedule(own)) ||
+    [...named.keys()].some(peer => causes.some(peers => peers.has(peer)))
+  )
 }

@@ -12,12 +12,11 @@ import {
 } from '../roster/slots.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { effectivePolicy } from '../state/policy.js'
-import type { PeerState } from '../state/state.js'
+import { isWaived, type PeerState } from '../state/state.js'
 import type { Turn } from '../state/turn.js'
 import { durationWords } from '../words.js'
 import { scheduleOf } from './schedule-gate.js'
 import { inSentence } from '../reason.js'
-import { isWaived } from '../state/approval.js'
 
 /** A peer uses no grants of an older request, because their members may have failed since. The limit itself needs no clock. */
 export const requestAgeMsMax = 15_000

@@ -2,9 +2,9 @@ import type { Now } from '../now.js'
 import { comparePhases } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { firstClosed } from './all-gates.js'
-import { isPaused } from './pause.js'
+import { isPaused } from './health-gate.js'
 import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
-import { whyInconclusive } from '../hosting/why-inconclusive.js'
+import { whyInconclusive } from '../hosting/judged-version.js'
 import { wholeWords } from '../reason.js'
 import { isAhead, termsOf } from '../state/terms.js'
 
@@ -50,31 +50,15 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   const atMs = overdueFromMs(state, schedule, version)
   // Without a schedule, the gate ignores maintenance windows. A closed window only postpones the upgrade, and does not prevent it.
   const policy = policyGate(state, progress, undefined, now)
-  if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
+  const deadline = (then: string, needsApproval = false): Deadline => ({ version, atMs, then, needsApproval })
+  if (!policy.open) return deadline(`nothing changes: ${policy.reason}`)
   if (isPaused(state, progress, now))
-    return {
-      version,
-      atMs,
-      then: 'nothing changes: the deadline ends no pause after a failure or an inconclusive result',
-      needsApproval: false
-    }
-  if (
-    lacksApproval(state, progress, schedule) ||
-    !downtimeGate(state, progress).open ||
-    whyInconclusive(progress) !== undefined
+    return deadline('nothing changes: the deadline ends no pause after a failure or an inconclusive result')
+  const isUnapproved = lacksApproval(state, progress, schedule) || !downtimeGate(state, progress).open
+  if (isUnapproved || whyInconclusive(progress) !== undefined)
+    return deadline(`nothing changes: the peer still waits for \`instar peer approve ${version}\``, true)
+  const limit = state.slots.own === undefined ? '' : '; the limit of its group still holds'
+  return deadline(
+    `this peer upgrades without waiting for the schedule or for other peers, unless it is cut off${limit}`
   )
-    return {
-      version,
-      atMs,
-      then: `nothing changes: the peer still waits for \`instar peer approve ${version}\``,
-      needsApproval: true
-    }
-  return {
-    version,
-    atMs,
-    then:
-      'this peer upgrades without waiting for the schedule or for other peers, unless it is cut off' +
-      (state.slots.own === undefined ? '' : '; the limit of its group still holds'),
-    needsApproval: false
-  }
 }

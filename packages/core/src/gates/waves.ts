@@ -141,6 +141,7 @@ export function waitForWave(
 ): WaveWait | undefined {
   const own: WavePeer = { ...self, status: 'waiting' }
   const waves = sortIntoWaves(order, [own, ...others])
+  const ownIndex = waves.findIndex(wave => wave.includes(own))
   const line = waves.flat()
   const ahead = line.slice(0, line.indexOf(own))
   // A failure and a pause must come from different peers, so that one liar cannot announce both.
@@ -153,15 +154,7 @@ export function waitForWave(
   const waits = [
     self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind([...filled], waves),
     waitBehind(ahead, waves),
-    pauseFor(
-      waves
-        .slice(
-          0,
-          waves.findIndex(wave => wave.includes(own))
-        )
-        .flat()
-        .filter(isInconclusive)
-    ),
+    pauseFor(waves.slice(0, ownIndex).flat().filter(isInconclusive)),
     ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined

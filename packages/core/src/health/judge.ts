@@ -2,18 +2,10 @@ import { shownCaller } from '../caller-name.js'
 import { durationWords, shortPeer } from '../words.js'
 import type { HealthPolicy } from './policy.js'
 import { keepsCrashing } from './crashes.js'
-import type { ProbeCounts } from './probes.js'
 import type { Now } from '../now.js'
-import {
-  errorPercentOf,
-  errorsMin,
-  hasRisen,
-  type CallFigures,
-  type FailedCall,
-  type FailedOutgoingCall
-} from './error-rate.js'
 import type { AnswerFigures, InconclusiveTrial } from './inconclusive.js'
 import { inSentence, wholeWords, withProcess, type Reason, type Words } from '../reason.js'
+import type { CallErrorCode } from '../call/call-error.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
 // the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
@@ -255,4 +247,103 @@ const abortCountMin = 2
 /** Whether a version has failed at so many of the peers that tried it that no further peer may install it. */
 export function hasFailedWidely(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
   return failed >= abortCountMin && failed >= (abortPercent / 100) * tried
+}
+
+/** The results of one version's recent incoming or outgoing calls. Only successes and errors are counted (§15). */
+export interface CallFigures {
+  /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
+  readonly calls: number
+  /** The number of calls that ended with an unexpected error. */
+  readonly errors: number
+}
+
+/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The contract revision at which the call was made. */
+  readonly revision: number
+}
+
+/** An outgoing call that has ended with an error. */
+export interface FailedOutgoingCall {
+  readonly receiver: string
+  readonly method: string
+  readonly code: string
+}
+
+/** A report on the incoming or outgoing calls of a version. */
+export interface CallReport<Call> {
+  readonly figures: CallFigures
+  /** The results of the previous version, if they were measured. */
+  readonly before?: CallFigures | undefined
+  readonly lastError?: Call | undefined
+}
+
+/** The results if there were no calls. */
+export const noCalls: CallFigures = { calls: 0, errors: 0 }
+
+/** Fewer errors than this never make a version fail. */
+const errorsMin = 5
+
+/** How many standard deviations rule out chance. The usual two or three are too few, because the check runs after each error. */
+const deviationsMin = 4
+
+/** Whether the error rate has risen by the policy's `errorPercent` points, and by more than chance explains. Any number of calls will do. */
+function hasRisen(now: CallFigures, before: CallFigures, { errorPercent }: HealthPolicy): boolean {
+  const usual = errorRate(before)
+  if (100 * (errorRate(now) - usual) < errorPercent) return false
+  if (usual === 0) return true
+  // This is a z-test for two proportions. It takes the smaller variance, so that a short baseline cannot excuse any rate at all.
+  const pooled = errorRate({ calls: now.calls + before.calls, errors: now.errors + before.errors })
+  const variance = Math.min(usual * (1 - usual), pooled * (1 - pooled)) * (1 / now.calls + 1 / before.calls)
+  // Leave out the error that has triggered this check.
+  return (now.errors - 1) / now.calls - usual > deviationsMin * Math.sqrt(variance)
+}
+
+/** Returns the share of calls that failed, in percent with one decimal. */
+export function errorPercentOf(figures: CallFigures): number {
+  return Math.round(errorRate(figures) * 1000) / 10
+}
+
+function errorRate({ calls, errors }: CallFigures): number {
+  return calls === 0 ? 0 : errors / calls
+}
+
+/** The result of one call to the health probe (§15). */
+export type ProbeOutcome =
+  | { readonly of: 'probe'; readonly ok: true }
+  | {
+      readonly of: 'probe'
+      readonly ok: false
+      readonly code: CallErrorCode
+      readonly cause: Reason
+    }
+
+/** The number of probes missed in a row, the number of all answered probes, and the last error. */
+interface ProbeCounts {
+  missed: number
+  answered: number
+  cause: Reason | undefined
+}
+
+/** These errors come from the peer rather than the object, so they do not count as missed probes. */
+const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
+/** Before the upgrade, these errors are no fault. The old version may lack the probe's method, and a simulation object may disallow it. */
+const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
+
+/** Whether the outcome of a probe says something about the version's health. */
+export function isEvidence(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
+  return outcome.ok || (!saysNothing.has(outcome.code) && (isOnTrial || !notComparable.has(outcome.code)))
+}
+
+/** Adds an outcome to the counts. An answer ends a row of misses. */
+export function countProbe(counts: ProbeCounts, outcome: ProbeOutcome): void {
+  if (outcome.ok) {
+    counts.missed = 0
+    counts.answered++
+  } else {
+    counts.missed++
+    counts.cause = outcome.cause
+  }
 }

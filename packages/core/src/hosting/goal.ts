@@ -25,7 +25,7 @@ import {
   type Lineage
 } from '../version-log/version-log.js'
 import { rollbackTargetOf } from '../state/history.js'
-import { snapshotRevertOf } from '../state/snapshot-revert.js'
+import { snapshotRevertOf } from '../state/stop.js'
 import { isLeftOut } from './probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'

@@ -1,8 +1,10 @@
 import { defined } from '../primitives/defined.js'
-import type { Reason } from '../reason.js'
+import { reasonCodeOf, type Reason, type Words } from '../reason.js'
 import { floorOf } from '../state/history.js'
-import type { AfterCommit, PeerState } from '../state/state.js'
+import { isWaived, type AfterCommit, type PeerState, type VersionProgress } from '../state/state.js'
 import { classAt } from '../version-log/version-log.js'
+import { evidenceOf } from '../health/inconclusive.js'
+import { caughtBy } from '../health/replay.js'
 
 /**
  * Returns the committed version whose calls this peer still judges, if its code runs here or a rollback would return to it. A later
@@ -39,4 +41,18 @@ export function badVerdictOf(state: Readonly<PeerState>): { version: number; cau
   const judged = afterCommitOf(state)
   const cause = judged?.watch.failure
   return judged === undefined || cause === undefined ? undefined : { version: judged.version, cause }
+}
+
+/** Returns the evidence if a version's rehearsal or trial is inconclusive, so that the peer waits for its operator. A failure comes first. */
+export function whyInconclusive(progress: VersionProgress): Words | undefined {
+  const { phase, trial, rehearsal } = progress
+  if (phase === 'introduced' || phase === 'waiting') return caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt
+  return phase === 'trial' && trial?.failure === undefined && !isWaived(progress, 'health')
+    ? trial?.doubt && evidenceOf(trial.doubt)
+    : undefined
+}
+
+/** Whether the replay has caught a version. For other peers, that counts as an inconclusive trial. */
+export function isCaught(progress: VersionProgress): boolean {
+  return reasonCodeOf(whyInconclusive(progress)) === 'replay'
 }

@@ -1,7 +1,6 @@
-import type { FailedCall } from '../health/error-rate.js'
+import { crashesMax, judgeHealth, type FailedCall } from '../health/judge.js'
 import { isInHost, isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { crashesMax, judgeHealth } from '../health/judge.js'
 import { trialPolicy } from '../state/policy.js'
 import { setPhase, type Turn } from '../state/turn.js'
 import type { Reason } from '../reason.js'

@@ -15,7 +15,7 @@ import type { HostPlan, ObjectPlan, UpgradeStep } from '../host-plan/host-plan.j
 import { classAt, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
 import { isStopped } from '../phase.js'
-import { removedFeatureAt } from '../state/removed-features.js'
+import { removedFeatureAt } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
 import { includedMigrations, migrationAt } from '../version-log/channels.js'
 import { lacksUpgrade } from '../version-log/layout.js'

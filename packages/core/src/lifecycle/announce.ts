@@ -16,23 +16,24 @@ import { defined } from '../primitives/defined.js'
 import { announcedNeed, isBlockedHere } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { trialPolicy, effectivePolicy } from '../state/policy.js'
-import { resumeMarksOf } from '../gates/failures.js'
+import { resumeMarksOf } from '../gates/count.js'
 import type { Phase } from '../phase.js'
 import { servedRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
-import { whyInconclusive, isCaught } from '../hosting/why-inconclusive.js'
+import { badVerdictOf, isCaught, untestedVersionOf, whyInconclusive } from '../hosting/judged-version.js'
 import { lastDifferencesOf } from '../state/replays.js'
-import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { isDownWithOld } from '../hosting/supervise.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 import { announcedSteps } from '../state/step-record.js'
-import { noClass } from '../roster/admission.js'
+import { noClass } from '../roster/entry.js'
 import { channelField, isOfOtherChannel, supersederHere } from '../state/upgrade-path.js'
 import { skipReason } from '../state/skips.js'
 import { caughtBy } from '../health/replay.js'
+
+type Versions = Announcement['versions']
 
 const versionsMax = 16
 
@@ -106,7 +107,7 @@ function isSettled(phase: Phase): boolean {
 }
 
 /** Adds a committed version whose calls have got a bad verdict. A crash loop of that version comes first. */
-function withBadVerdict(state: PeerState, listed: Announcement['versions'], show: ShowWords): Announcement['versions'] {
+function withBadVerdict(state: PeerState, listed: Versions, show: ShowWords): Versions {
   const bad = badVerdictOf(state)
   if (bad === undefined || listed.some(each => each.version === bad.version)) return listed
   const { version, cause } = bad
@@ -120,12 +121,7 @@ function withBadVerdict(state: PeerState, listed: Announcement['versions'], show
 }
 
 /** Marks the running version in the list if its host process keeps crashing. A healthy peer lists no committed version. */
-function withCrashLoop(
-  state: PeerState,
-  monoMs: number,
-  listed: Announcement['versions'],
-  show: ShowWords
-): Announcement['versions'] {
+function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, show: ShowWords): Versions {
   const loop = crashLoopOf(state, monoMs)
   if (loop === undefined) return listed
   const version = state.running
@@ -147,7 +143,7 @@ function withCrashLoop(
  * Returns an entry for a superseded version at or below the floor. Other peers count unlisted versions up to the floor as committed, but
  * this version may never have passed a trial (§14).
  */
-function supersededUpToFloor(state: PeerState): Announcement['versions'] {
+function supersededUpToFloor(state: PeerState): Versions {
   const { log } = state
   const floor = floorOf(state)
   const version = skippedByRejectedRepair(state) ?? (supersederHere(state, floor) === undefined ? undefined : floor)
@@ -166,7 +162,7 @@ function skippedByRejectedRepair(state: PeerState): number | undefined {
  * Lists the skipped versions like held ones, until they are retired. Other peers would count an unlisted version as committed, and would
  * take `superseded` for news of a repair.
  */
-function skipped({ versions, lowest, log }: PeerState, show: ShowWords): Announcement['versions'] {
+function skipped({ versions, lowest, log }: PeerState, show: ShowWords): Versions {
   return [...versions.values()].flatMap(({ version, skippedFor }) => {
     if (skippedFor === undefined || version < lowest) return []
     const why = explanationOf(show, skipReason(skippedFor))
@@ -186,7 +182,7 @@ function pastFailuresOf(state: PeerState): Pick<AnnouncementContent, 'pastFailur
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
 }
 
-function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['versions'] {
+function unsettled(state: PeerState, now: Now, show: ShowWords): Versions {
   const { walk } = state
   return (
     [...state.versions.values()]

@@ -1,26 +1,24 @@
 import { differsFrom, peersWhere, stoppingShare } from '../gates/count.js'
-import { classKey } from '../roster/counted-peer.js'
-import type { RosterEntry } from '../roster/entry.js'
+import { classKey } from '../roster/tally.js'
+import { hasService, noClass, type RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
-import { firstTooNew } from '../version-log/needed-instar.js'
-import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
 import {
   chainIdPrefix,
   classesAt,
   findLineage,
-  upgradePathTo,
+  firstTooNew,
+  newestOf,
   updateAt,
+  upgradePathTo,
   type Lineage,
-  type VersionLog,
-  newestOf
+  type VersionLog
 } from '../version-log/version-log.js'
+import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
 import { learnVersions } from '../state/history.js'
 import type { Now } from '../now.js'
-import { serviceLocalStopOf, lacksConsent } from '../state/local-stops.js'
+import { haltOrForkOf, lacksConsent, serviceLocalStopOf } from '../state/stop.js'
 import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
-import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
-import { hasService, noClass } from '../roster/admission.js'
 import { channelToJoin, isOffPath, isOfOtherChannel } from '../state/upgrade-path.js'
 import { channelOf } from '../version-log/channels.js'
 

@@ -52,33 +52,11 @@ export function receiveSilence({ state, now }: Turn, { peers, silentMs }: Extrac
 function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
-  const {
-    class: className,
-    groups,
-    labels,
-    running,
-    floor,
-    served,
-    versions,
-    pastFailures,
-    tested,
-    updates
-  } = entry.announcement
+  const { announcement, admission } = entry
+  const { versions, updates } = announcement
   const phases = [versions.map(decisivePartOf), updates?.committed, updates?.versions.map(decisivePartOf)]
-  return [
-    phases,
-    pastFailures,
-    tested,
-    className,
-    entry.announcement.channel,
-    groups,
-    labels,
-    running,
-    floor,
-    served,
-    entry.admission,
-    isLive(entry)
-  ]
+  const keys = ['pastFailures', 'tested', 'class', 'channel', 'groups', 'labels', 'running', 'floor', 'served'] as const
+  return [phases, ...keys.map(key => announcement[key]), admission, isLive(entry)]
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */

@@ -15,31 +15,27 @@ import {
 import { driveUpdates, recordUpdateCalls, updateTaskDone } from './update/update.js'
 import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion } from '../state/history.js'
-import { simulationBuilt } from './introduce/building.js'
+import { introduceVersions, rehearsed, simulationBuilt } from './introduce/introduce.js'
 import { driveHost, switched, switchStage } from './upgrade/switch-host.js'
 import { configChanged, execChanged, watchCrashLoop } from '../hosting/supervise.js'
-import { hostExited } from './crashes/host-exited.js'
-import { introduceVersions, rehearsed } from './introduce/introduce.js'
+import { hostExited, simulationFailed } from './crashes.js'
 import type { Fact, Input, Outcome } from '../state/input.js'
-import { applyOperatorOrder } from './orders/operator.js'
+import { applyOperatorOrder, applyResumeOrders, applyStops } from './orders.js'
 import { judgeSimulations } from '../hosting/probation.js'
 import { measured } from './introduce/preflight.js'
-import { countDowntime, noteUse } from './retire/unused-time.js'
+import { countDowntime, noteUse, retireVersions } from './retire/retire.js'
 import { endRehearsals, stateRehearsed } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
-import { simulationFailed } from './crashes/simulation-failed.js'
 import { maybeJoin, recordSyncedPeer } from './join.js'
 import { runRules, type Rule } from './run-rules.js'
-import { startBoot } from './start/start.js'
+import { startBoot } from './start.js'
 import { hasJoined, type PeerState } from '../state/state.js'
-import { applyStops, applyResumeOrders } from './orders/stops.js'
 import { databasesChecked, driveOutage } from './trial/database-outage.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
 import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod } from './trial/trial.js'
 import { walkRehearsed } from './upgrade/multi-version-upgrade.js'
 import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
-import { retireVersions } from './retire/retire.js'
-import { countStandstill } from './schedule/standstill.js'
+import { countStandstill } from './schedule/schedule-inputs.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
 import { followPath } from './upgrade/record-upgrade.js'
 
@@ -299,10 +295,9 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     if (rehearsing !== undefined) stateRehearsed(turn, rehearsing, outcome)
     return
   }
+  const withUpdates = [...state.versions.values(), ...state.update.versions.values()]
   if (outcome.of === 'probe') {
-    const probed = [...state.versions.values(), ...state.update.versions.values()].find(
-      each => each.probe.effect === id
-    )
+    const probed = withUpdates.find(each => each.probe.effect === id)
     if (probed !== undefined) probeAnswered(turn, probed, outcome)
     return
   }
@@ -314,7 +309,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     return
   }
   if (outcome.of === 'rehearse' && state.walk?.effect === id) return walkRehearsed(turn, state.walk, outcome)
-  const progress = [...state.versions.values(), ...state.update.versions.values()].find(each => each.effect === id)
+  const progress = withUpdates.find(each => each.effect === id)
   if (progress === undefined) return
   if (outcome.of === 'evaluateSchedule') scheduleEvaluated(turn, progress, outcome)
   else rehearsed(turn, progress, outcome)

@@ -1,26 +1,31 @@
 // A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
 // approve a version before its download, its wave or its window.
 
-import { isCaught, whyInconclusive } from '../hosting/why-inconclusive.js'
-import { badVerdictOf } from '../hosting/judged-version.js'
+import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
 import { pendingUpdates } from '../hosting/releases.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
 import { ownWords, inSentence, type Words } from '../reason.js'
 import { rollbackTargetOf } from '../state/history.js'
-import { heldOnPathTo, isHeld, localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
+import {
+  haltOrForkOf,
+  heldOnPathTo,
+  isHeld,
+  localStopOf,
+  serviceLocalStopOf,
+  snapshotRevertOf,
+  stopOf,
+  updateStopOf
+} from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
-import { snapshotRevertOf } from '../state/snapshot-revert.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { haltOrForkOf, stopOf, updateStopOf } from '../state/stop.js'
 import { supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
 import { isOffPath, isOfOtherChannel, ownChannel, supersederHere, usesChannels } from '../state/upgrade-path.js'
 import { areSkipsFixed, planSkips, skipReason } from '../state/skips.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { toClause } from '../words.js'
-import { adviceOn, isBlocking, type Problem } from './advice.js'
+import { adviceOn, isBlocking, type OperatorOrder, type Problem } from './advice.js'
 import { isRevertHalt } from '../old-texts.js'
 import { announcedProblems, inconclusiveCode } from './problems.js'
-import type { OperatorOrder } from './remedies.js'
 
 type State = Readonly<PeerState>
 

@@ -3,23 +3,20 @@
 
 import { reportsFailure, type Announcement } from '../announcement/announcement.js'
 import { canRun } from '../descriptor/runtime.js'
-import { healthGate } from '../gates/health-gate.js'
+import { healthGate, isPaused } from '../gates/health-gate.js'
 import { limitGate } from '../gates/limit-gate.js'
-import { isPaused } from '../gates/pause.js'
 import { cannotTakeTurn, contactGate, downtimeGate, policyGate, settledGate } from '../gates/schedule-gate.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import { hasErrorsWithoutVerdict } from '../health/judge.js'
 import { isRollbackRefused, nextVersion } from '../hosting/goal.js'
-import { whyInconclusive, isCaught } from '../hosting/why-inconclusive.js'
-import { badVerdictOf } from '../hosting/judged-version.js'
+import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
 import { bundlesToRun, refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
 import { reasonCodeOf } from '../reason.js'
 import { isLive } from '../roster/entry.js'
-import { isWaived } from '../state/approval.js'
+import { isWaived, type PeerState, type VersionProgress } from '../state/state.js'
 import { trialPolicy } from '../state/policy.js'
-import type { PeerState, VersionProgress } from '../state/state.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { haltOrForkOf, keptOutReason } from '../state/stop.js'
 import { isAhead, termsOf } from '../state/terms.js'
@@ -85,7 +82,8 @@ export function inconclusiveCode({ phase }: Pick<VersionProgress, 'phase'>, wasC
   return wasCaught ? 'caught' : phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
 }
 
-function isReady({ phase }: VersionProgress): boolean {
+/** Whether a version is introduced, and its upgrade has not begun. */
+export function isReady({ phase }: VersionProgress): boolean {
   return phase === 'introduced' || phase === 'waiting'
 }
 

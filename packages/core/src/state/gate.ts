@@ -26,6 +26,9 @@ export type GateState =
       readonly cause: WaitCause
     }
 
+/** The state of a gate that blocks an upgrade. */
+export type ClosedGate = Extract<GateState, { open: false }>
+
 /** The machine-readable reason for a wait. */
 export interface WaitCause {
   readonly kind: WaitKind

@@ -6,18 +6,20 @@ import {
   chainId,
   chainIdPrefix,
   classAt,
+  supersederOf,
   upgradeAt,
+  upgradePathTo,
+  versionBefore,
   type Lineage,
   type VersionEntry,
-  type VersionLog,
-  supersederOf,
-  upgradePathTo
+  type VersionLog
 } from '../version-log/version-log.js'
 import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { newProgress, setPhase, type Turn, forgetRehearsal, newWaited } from './turn.js'
 import { defined } from '../primitives/defined.js'
 import { channelField, isSkippedHere, usesChannels } from './upgrade-path.js'
+import { removedFeatureOf, type RemovedFeature } from '../descriptor/removed.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
@@ -254,4 +256,25 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.cause = undefined
   forgetRehearsal(progress)
   setPhase(turn, progress.version, 'known')
+}
+
+/**
+ * Returns the removed feature that this peer needs to run a version, to upgrade to it, or to roll back from its trial.
+ *
+ * @param from the version at the other end of the upgrade or rollback
+ */
+export function removedFeatureAt(
+  state: Readonly<PeerState>,
+  version: number,
+  from?: number
+): RemovedFeature | undefined {
+  const { log, lineage, running } = state
+  if (lineage === undefined) return undefined
+  const { upgrade, codeVersion } = classAt(log, lineage, version)
+  const before = classAt(
+    log,
+    lineage,
+    from ?? (version > running ? versionBefore(log, lineage, version) : floorOf(state))
+  )
+  return removedFeatureOf(upgrade, before.codeVersion < codeVersion ? before.upgrade : undefined)
 }

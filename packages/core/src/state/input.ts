@@ -4,12 +4,11 @@ import type { ScheduleDecision } from './schedule-inputs.js'
 import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
 import type { MachineFacts, OldState } from './host-state.js'
-import type { Admission } from '../roster/admission.js'
+import type { Admission } from '../roster/entry.js'
 import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallReport, FailedCall, FailedOutgoingCall } from '../health/error-rate.js'
-import type { ProbeOutcome } from '../health/probes.js'
+import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/judge.js'
 import type { Now } from '../now.js'
 import type { AnswerFigures } from '../health/inconclusive.js'
 import type { Launch } from './update.js'
@@ -192,23 +191,26 @@ export type Outcome =
   | DatabasesOutcome
   | { readonly of: 'clean'; readonly ok: true }
 
+interface Failure {
+  readonly ok: false
+  readonly cause: Reason
+  /** A configuration value is missing or invalid. */
+  readonly needsConfig?: boolean
+  /** The process was killed from outside, so a retry may help. */
+  readonly wasKilled?: boolean
+  /** If a multi-version upgrade failed: the version that caused the failure, if known. */
+  readonly step?: number
+}
+
 export type LoadOutcome =
   | { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true }
   /** `transient`: the code is not at fault, and a retry can help. */
-  | {
+  | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'
       /** Whether a fetch has ended because no peer sent anything for a while. */
       readonly isStalled?: boolean
-      readonly ok: false
-      readonly cause: Reason
       readonly transient: boolean
-      /** A configuration value is missing or invalid. */
-      readonly needsConfig?: boolean
-      /** The process was killed from outside, so a retry may help. */
-      readonly wasKilled?: boolean
-      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
-      readonly step?: number
-    }
+    })
 
 interface PreflightOutcome {
   readonly of: 'preflight'
@@ -226,16 +228,10 @@ export type SwitchOutcome =
       readonly building: readonly number[]
     }
   /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
-  | {
+  | (Failure & {
       readonly of: 'switchHost'
-      readonly ok: false
-      readonly cause: Reason
       /** The code is not at fault, because the machine lacked disk space or memory. A retry can help. */
       readonly transient?: boolean
-      /** A configuration value is missing or invalid. */
-      readonly needsConfig?: boolean
-      /** The process was killed from outside, so a retry may help. */
-      readonly wasKilled?: boolean
       /** A program was started, and did not get ready. */
       readonly programFailed?: boolean
       /** An own database of the program could not be saved or restored. */
@@ -246,9 +242,7 @@ export type SwitchOutcome =
       readonly restored: boolean
       readonly stateVersion: number | undefined
       readonly steps?: StateMeta['steps']
-      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
-      readonly step?: number
-    }
+    })
 
 /** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
 export type RehearsalOutcome =

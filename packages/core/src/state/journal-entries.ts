@@ -1,4 +1,4 @@
-import type { CallFigures } from '../health/error-rate.js'
+import type { CallFigures } from '../health/judge.js'
 import type { PastFailure, Phase } from '../phase.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyOverrides } from '../config.js'

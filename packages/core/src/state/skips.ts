@@ -8,11 +8,9 @@ import { caughtBy } from '../health/replay.js'
 import { isFailurePhase, isSwitching } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { upgradeAt } from '../version-log/version-log.js'
-import { isWaived } from './approval.js'
-import { serviceLocalStopOf } from './local-stops.js'
-import type { PeerState, VersionProgress } from './state.js'
+import { isWaived, type PeerState, type VersionProgress } from './state.js'
+import { haltOrForkOf, isLeftBehind, serviceLocalStopOf } from './stop.js'
 import { stepPlanOf } from './step-record.js'
-import { haltOrForkOf, isLeftBehind } from './stop.js'
 import { isOfOtherChannel, supersederHere } from './upgrade-path.js'
 
 /**

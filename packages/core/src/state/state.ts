@@ -1,11 +1,10 @@
-import { noCalls } from '../health/error-rate.js'
+import { noCalls, type HealthSignals, type TrialWatch } from '../health/judge.js'
 import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
 import { Roster } from '../roster/roster.js'
 import type { Lineage, VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, PolicyOverrides } from '../config.js'
-import type { HealthSignals, TrialWatch } from '../health/judge.js'
 import { createHostState, type HostState, type OldState, type Lack, type Machine } from './host-state.js'
 import type { PastFailure, Phase } from '../phase.js'
 import type { SettledState } from './program-check.js'
@@ -14,7 +13,6 @@ import type { RehearsedState } from './rehearsed-state.js'
 import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import type { Launch, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
 import type { Reason, Words } from '../reason.js'
-import type { Approval } from './approval.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -413,4 +411,33 @@ export function newestKnown({ log, trusted }: Readonly<PeerState>): number {
 /** Whether the peer has joined its network, with or without a service. */
 export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): boolean {
   return lineage !== undefined || isWithoutService
+}
+
+// An operator's yes to a version. It passes only what the operator could know of at that time, so the peer records when each yes was given.
+
+/** The journal has these words as commands of the operator; see `OperatorCommand`. */
+export const approvalWords = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
+
+/** What the operator has said yes to. `passDoubt` lasts until the version starts over, and `keepTrial` until its next trial. */
+type Approval = Set<(typeof approvalWords)[number] | 'keepTrial'>
+
+/** For each check, the answers that pass it. */
+const passedBy = {
+  /** The rule `ask`, a manual schedule, a revert to the snapshot, and the skip of an earlier version. */
+  question: ['consent', 'approve', 'goNow'],
+  /** A long pause, a missing connection, and the wait of a group's last member. These can arise after the answer to `ask`. */
+  risk: ['approve', 'goNow'],
+  /** The waves and the strategy. */
+  turn: ['goNow', 'passPause'],
+  /** A maintenance window, the `settled` check, a lapsed membership, and documents that other peers seem to have. */
+  wait: ['goNow'],
+  /** Failures at other peers. */
+  pause: ['passPause'],
+  rehearsal: ['passDoubt'],
+  health: ['keepTrial']
+} as const
+
+/** Whether the operator's approval of this very version passes a check. The policy does not count. */
+export function isWaived(progress: { readonly approval: Approval } | undefined, check: keyof typeof passedBy): boolean {
+  return progress !== undefined && passedBy[check].some(word => progress.approval.has(word))
 }

@@ -1,12 +1,14 @@
 import { toClause } from '../words.js'
-import { supersederOf, updateAt } from '../version-log/version-log.js'
-import { conflictAt } from './history.js'
-import { serviceLocalStopOf } from './local-stops.js'
-import { snapshotRevertOf } from './snapshot-revert.js'
-import type { Halt, PeerState } from './state.js'
-import { lacksUpgrade } from '../version-log/layout.js'
+import { chainIdPrefix, classAt, supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
+import { conflictAt, removedFeatureAt, rollbackTargetOf } from './history.js'
+import { isWaived, type Halt, type Hold, type PeerState } from './state.js'
+import { isRevertibleToSnapshot, lacksUpgrade } from '../version-log/layout.js'
 import { isOffPath, isOfOtherChannel, ownChannel, supersederHere } from './upgrade-path.js'
-import { isFailurePhase } from '../phase.js'
+import { isFailurePhase, occupiesLimit } from '../phase.js'
+import { defaultPolicy, type LocalPolicy, type PolicyOverrides } from '../config.js'
+import { defined } from '../primitives/defined.js'
+import type { JournalEntry } from './journal-entries.js'
+import { effectivePolicy } from './policy.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
 export interface Stop {
@@ -112,4 +114,181 @@ export function decisionWords({ trusted, decided }: Readonly<PeerState>, version
 /** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
 export function divergedWords(state: Readonly<PeerState>, at: number): string {
   return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
+}
+
+/** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
+interface SnapshotRevert {
+  /** Only an approval of this very version counts. The policy `approve` was not set with the loss of writes in mind. */
+  readonly isApproved: boolean
+  /** Undefined until a host has listed the old states. */
+  readonly hasSnapshot: boolean | undefined
+  /** Says what the revert loses, as a clause. */
+  readonly effect: string
+  /** Says what the revert does or waits for, as a clause. */
+  readonly reason: string
+}
+
+/** Returns what the version `repair` asks of this peer, if it reverts the running program to its snapshot. */
+export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
+  const { log, lineage, running, oldStates, versions } = state
+  if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
+  if (running === state.joinedAt || isOfOtherChannel(state, repair) || !lacksUpgrade(log, lineage, running, repair))
+    return undefined
+  const upgrade = upgradeAt(log, lineage, running)
+  if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
+  const target = rollbackTargetOf(state, running)
+  if (removedFeatureAt(state, running, target) !== undefined) return undefined
+  const isApproved = isWaived(versions.get(repair), 'question')
+  const { codeVersion } = classAt(log, lineage, target)
+  const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
+  const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`
+  const wait = isApproved ? '' : `; \`instar peer approve ${repair}\` allows that`
+  const reason = hasSnapshot === false ? `this peer has no snapshot from before version ${running}` : effect + wait
+  return { isApproved, hasSnapshot, effect, reason }
+}
+
+// The ways in which an operator says no (§1). A hold names one version. The policy's `hold` stops all versions, and its `highestVersion`
+// those above a number. `keepOut` and `hold: unload` also keep the code of the stopped versions out. With `ask`, each version is
+// stopped and kept out until the operator approves it.
+//
+// Only the operator ends a local stop. So holds are not part of a version's progress, which rollbacks, restores and signed orders reset.
+
+/** The operator's no to one version. */
+export interface LocalStop {
+  /** Whether the operator has stopped this version, all versions above a number, all versions, or all that are not approved. */
+  readonly scope: 'version' | 'above' | 'all' | 'unapproved'
+  /** Whether the peer loads none of the version's code, even for a rehearsal. */
+  readonly keepsCodeOut: boolean
+  /** The command that takes the stop back. */
+  readonly command: string
+  /** Names the stop and its command, as a clause. */
+  readonly reason: string
+}
+
+/** Returns the operator's no to a version of the service or to an update of Instar. Of several stops, it returns the narrowest. */
+export function localStopOf(state: Readonly<PeerState>, version: number, isPassed = false): LocalStop | undefined {
+  const isUnapproved = !isPassed && lacksConsent(state, version)
+  const { hold, highestVersion = Infinity, keepOut } = effectivePolicy(state)
+  const stop = (scope: LocalStop['scope'], words: string, command: string): LocalStop => {
+    const keepsCodeOut = keepOut || hold === 'unload' || isUnapproved
+    const reason = `${words}${keepsCodeOut ? ', and keeps its code out' : ''}; \`${command}\` ends that`
+    return { scope, keepsCodeOut, command, reason }
+  }
+  if (!isPassed && isHeld(state, version))
+    return stop('version', 'an operator has put it on hold', `instar resume --local ${version}`)
+  if (version > highestVersion) {
+    const words = `the policy of this peer allows no version above ${highestVersion}`
+    return stop('above', words, `instar peer policy highest-version ${version}`)
+  }
+  if (hold) return stop('all', 'an operator has put it on hold with all versions', 'instar resume --local')
+  if (!isUnapproved) return undefined
+  const command = `instar peer approve ${version}`
+  return {
+    scope: 'unapproved',
+    keepsCodeOut: true,
+    command,
+    reason: `this peer asks its operator first; \`${command}\` allows it`
+  }
+}
+
+/** Whether the rule `ask` stops a version. A version that brings no code for this peer needs no approval. */
+export function lacksConsent(state: Readonly<PeerState>, version: number): boolean {
+  const { log, lineage, running } = state
+  if (!effectivePolicy(state).ask || version > log.length) return false
+  const isUpdate = updateAt(log, version) !== undefined
+  const progress = (isUpdate ? state.update.versions : state.versions).get(version)
+  const { phase = 'known' } = progress ?? {}
+  // A failed version is stopped anyway. The peer asks when a resume has ended that.
+  if (isWaived(progress, 'question') || isFailurePhase(phase)) return false
+  if (isUpdate) return progress !== undefined && !occupiesLimit(phase)
+  if (lineage === undefined) return !state.isWithoutService
+  if (version <= running) return false
+  const isRevert = log[version - 1]?.descriptor.reverts !== undefined && lacksUpgrade(log, lineage, running, version)
+  return isRevert || upgradeAt(log, lineage, version) !== undefined
+}
+
+/** Like `localStopOf`, for the service. It passes the number of a held or unapproved update of Instar, which would otherwise block all later versions. */
+export function serviceLocalStopOf(state: Readonly<PeerState>, version: number): LocalStop | undefined {
+  return localStopOf(state, version, updateAt(state.log, version) !== undefined)
+}
+
+/** Whether the operator holds this very version. */
+export function isHeld({ holds, log }: Readonly<PeerState>, version: number): boolean {
+  const hold = holds.get(version)
+  return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefix(log, version))
+}
+
+/** Returns a held version among those that the switch to `version` installs. The policy stops no upgrade that has begun. */
+export function heldOnPathTo(state: Readonly<PeerState>, version: number): number | undefined {
+  return [...state.holds.keys()].find(
+    each =>
+      each <= version &&
+      each > rollbackTargetOf(state, version) &&
+      (each === version || !isOffPath(state, each)) &&
+      serviceLocalStopOf(state, each)?.scope === 'version'
+  )
+}
+
+/** After a fork, two versions can share a number (§6). */
+function isSameVersion(a: string | undefined, b: string | undefined): boolean {
+  return a === undefined || b === undefined || a === b
+}
+
+/** Applies a journal entry to the holds. The entry may be about a version that the peer does not know, as after a restore. */
+export function foldHold(holds: Map<number, Hold>, entry: JournalEntry): void {
+  if (entry.type !== 'update' && entry.type !== 'operator') return
+  const { version, chainId } = entry
+  const word = entry.type === 'operator' ? entry.word : entry.held ? 'hold' : 'resume'
+  if (word === 'hold') holds.set(version, { chainId, isUpdate: entry.type === 'update' })
+  if (word === 'resume' && isSameVersion(holds.get(version)?.chainId, chainId)) holds.delete(version)
+}
+
+/** Returns the entries that add these holds to a journal. Instar 0.2.0 reads the hold of an update only from the update's own entry. */
+export function holdEntries(holds: ReadonlyMap<number, Hold>, journal: readonly JournalEntry[]): JournalEntry[] {
+  const updates = journal.filter(each => each.type === 'update')
+  return [...holds].map(([version, { chainId, isUpdate }]) => {
+    if (!isUpdate) return { type: 'operator', word: 'hold', version, ...defined({ chainId }) }
+    const last = updates.findLast(each => each.version === version && each.chainId === chainId)
+    const untouched = { phase: 'known', approved: false, goNow: false, passesPause: false } as const
+    return { type: 'update', version, chainId: chainId ?? '', ...untouched, ...last, held: true }
+  })
+}
+
+/** The two files in which a peer stores its local stops. */
+export interface StoredStops {
+  readonly journal: readonly JournalEntry[]
+  /** The policy of the configuration file. */
+  readonly policy: Partial<LocalPolicy>
+}
+
+/**
+ * Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. In a
+ * restore, the other rules of the policy stay as `present` has them, because a backup may hold a consent that was withdrawn.
+ */
+export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
+  const [mine, theirs] = [readStops(present), readStops(next)]
+  const { hold, highestVersion = Infinity, keepOut, ask, channel } = mine.policy
+  const strength = (value: LocalPolicy['hold']): number => [false, true, 'unload'].indexOf(value)
+  const stricter: PolicyOverrides = {
+    ...(strength(hold) > strength(theirs.policy.hold) && { hold }),
+    ...(highestVersion < (theirs.policy.highestVersion ?? Infinity) && { highestVersion }),
+    ...(keepOut && !theirs.policy.keepOut && { keepOut }),
+    ...(ask && !theirs.policy.ask && { ask }),
+    // An older choice could move the peer to a channel that its operator has left.
+    ...(channel !== undefined && channel !== theirs.policy.channel && { channel }),
+    ...(mine.overrides.channel === null && { channel: null })
+  }
+  const stops = Object.entries(theirs.overrides).filter(([name]) => name in { hold, highestVersion, keepOut, ask })
+  const isRestore = present.journal.length > 0 && next.journal.length > 0
+  const set = { ...(isRestore ? mine : theirs).overrides, ...Object.fromEntries(stops), ...stricter }
+  const isSame = JSON.stringify(set) === JSON.stringify(theirs.overrides)
+  return [...holdEntries(mine.holds, next.journal), ...(isSame ? [] : [{ type: 'policy', set } as const])]
+}
+
+function readStops({ journal, policy }: StoredStops) {
+  const holds = new Map<number, Hold>()
+  for (const entry of journal) foldHold(holds, entry)
+  const overrides = journal.findLast(each => each.type === 'policy')?.set ?? {}
+  const config = { policy: { ...defaultPolicy, ...policy } }
+  return { holds, overrides, policy: effectivePolicy({ config, policy: overrides }) }
 }

@@ -11,6 +11,9 @@ import { createHealthSignals } from '../health/judge.js'
 import { defined } from '../primitives/defined.js'
 import { wholeWords, toStoredReason, type Reason, type Words } from '../reason.js'
 
+/** The fields of a task with retries, before its first attempt. */
+export const unattempted = { effect: undefined, attempt: 0, retryMonoMs: 0 }
+
 /**
  * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
  */

@@ -1,5 +1,5 @@
 import type { AnswerFigures } from '../health/inconclusive.js'
-import type { CallFigures } from '../health/error-rate.js'
+import type { CallFigures } from '../health/judge.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'
 

@@ -9,6 +9,7 @@ import {
 import { sourceVersionOf, baseOf, channelsOf, parentsOf, sourceVersionsOf } from '../descriptor/source-versions.js'
 import { invariant } from '../errors.js'
 import { stableChannel } from '../descriptor/channel-name.js'
+import { canRun } from '../descriptor/runtime.js'
 
 /** One trusted version of the network. Its chain id distinguishes it from other versions with the same number (§6). */
 export interface VersionEntry {
@@ -341,4 +342,21 @@ export function classesAt(log: VersionLog, version: number): ReadonlyMap<string,
 /** Returns the update of Instar that a version delivers. Undefined for a version of the service, and for an unknown one. */
 export function updateAt(log: VersionLog, version: number): InstarUpdate | undefined {
   return log[version - 1]?.descriptor.instar
+}
+
+/** Whether a release of Instar is too old for a version (§16). No release can run a version of which it has only the outline. */
+export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
+  return descriptor.outlineOf !== undefined || !canRun(descriptor.runtime, release)
+}
+
+/** Returns the first version on its upgrade path at which a peer must stop, because its release of Instar is too old. */
+export function firstTooNew(
+  log: VersionLog,
+  running: number,
+  release: string,
+  channel = stableChannel
+): VersionEntry | undefined {
+  return upgradePathOf(log, channel, running)
+    .map(version => entryOf(log, version))
+    .find(each => needsNewerInstar(each, release))
 }

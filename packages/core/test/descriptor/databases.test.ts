@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { toDatabaseBinding } from '../../src/descriptor/databases.js'
+import { toDatabaseBinding } from '../../src/descriptor/volumes.js'
 
 it.each([
   ['postgresql://u:a%40b:c@h:1/d?sslmode=require', 'postgresql://u@h:1/d?sslmode=require', 'a@b:c'],

@@ -5,7 +5,7 @@ import { bundlesToRun, currentAndPendingUpgrades } from '../../hosting/programs.
 import { neededReleases } from '../../hosting/releases.js'
 import type { LoadOutcome } from '../../state/input.js'
 import type { BundleState, PeerState } from '../../state/state.js'
-import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
+import { unattempted, nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
 import { memberFurthestBehind } from '../../roster/entry.js'
 import { haltOrForkOf } from '../../state/stop.js'
 import { classesAt, supersederOf, channelsOfLog, hasChannels, newestOf } from '../../version-log/version-log.js'
@@ -13,13 +13,7 @@ import { classesAt, supersederOf, channelsOfLog, hasChannels, newestOf } from '.
 /** Fetches a bundle if it is missing, and retries after failures. */
 export function ensureBundle(turn: Turn, bundle: string): BundleState {
   const { state, now } = turn
-  const known = state.bundles.get(bundle) ?? {
-    status: 'wanted',
-    effect: undefined,
-    attempt: 0,
-    retryMonoMs: 0,
-    cause: undefined
-  }
+  const known = state.bundles.get(bundle) ?? { status: 'wanted', ...unattempted, cause: undefined }
   state.bundles.set(bundle, known)
   if (known.status !== 'wanted') return known
   if (now.monoMs < known.retryMonoMs) {

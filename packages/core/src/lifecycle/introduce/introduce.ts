@@ -5,7 +5,6 @@ import { durationWords } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
-import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs, isFinalFailure } from '../../config.js'
 import { isPatchOfBadCode, isServableBefore, planBack, planOf } from '../../hosting/goal.js'
@@ -14,16 +13,30 @@ import { rollbackTargetOf } from '../../state/history.js'
 import { failIntroduction, isLeftOut, isLeftOutPermanently, maybeServeAgain } from '../../hosting/probation.js'
 import type { LoadOutcome } from '../../state/input.js'
 import type { PreflightStep } from '../../state/host-state.js'
-import { isSwitching } from '../../phase.js'
-import { preflight, recheckLack } from './preflight.js'
-import { waitToLoad } from './wait-to-load.js'
+import { comparePhases, isFailurePhase, isStopped, isSwitching } from '../../phase.js'
+import { maybeMeasureMachine, preflight, recheckLack } from './preflight.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
-import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { isWaived, type LoadingWait, type PeerState, type VersionProgress } from '../../state/state.js'
+import { newWaited, nextEffectId, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { inSentence, reasonCodeOf, type Words } from '../../reason.js'
 import { isOffPath } from '../../state/upgrade-path.js'
+import { peersWhere } from '../../gates/count.js'
+import { overdueFromMs } from '../../gates/schedule-gate.js'
+import {
+  defaultOrder,
+  hasWaves,
+  introductionOrderOf,
+  isIntroducedInWaves,
+  patienceMs,
+  waitForWave,
+  type WaveStatus
+} from '../../gates/waves.js'
+import { isReachable, serves } from '../../roster/entry.js'
+import type { PeerFacts, WaveWait } from '../../state/schedule-inputs.js'
+import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
+import { noteWaits, schedulePeers, waitedMs } from '../schedule/schedule-peers.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
@@ -59,17 +72,9 @@ function isUnloaded(turn: Turn, version: number): boolean {
   return skipsProbation(turn, version) || needed.some(isLeftOut)
 }
 
-function isSettledIntroduction(progress: VersionProgress): boolean {
-  return (
-    progress.phase !== 'known' &&
-    progress.phase !== 'fetching' &&
-    progress.phase !== 'rehearsing' &&
-    progress.phase !== 'introducing' &&
-    progress.phase !== 'probation' &&
-    progress.phase !== 'introduceFailed' &&
-    progress.phase !== 'halted' &&
-    progress.phase !== 'forked'
-  )
+function isSettledIntroduction({ phase }: VersionProgress): boolean {
+  if (phase === 'introduceFailed' || phase === 'halted' || phase === 'forked') return false
+  return comparePhases(phase, 'introduced') >= 0
 }
 
 /** Prefetches the bundles of later versions and of those that wait for an approval, without loading their code. */
@@ -264,4 +269,104 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
     progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
     setPhase(turn, progress.version, 'introduced')
   }
+}
+
+/**
+ * Whether a version cannot serve calls yet, because the state of a twin is still being built. A twin is a simulation object with its own
+ * state.
+ */
+export function isBeingBuilt({ host, log, lineage }: PeerState, version: number): boolean {
+  if (lineage === undefined || host.building.size === 0) return false
+  const { revision } = classAt(log, lineage, version)
+  return [...host.building].some(each => each <= revision)
+}
+
+/** The slowest build that other peers wait for: 100 kB/s. A host without idle time builds at least ten times as fast. */
+const builtBytesPerMsMin = 100
+
+/** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
+function maybeMarkBuildAsSlow(turn: Turn, progress: VersionProgress): void {
+  const { state, now } = turn
+  if (!isBeingBuilt(state, progress.version) || !maybeMeasureMachine(turn, progress.version, Infinity)) return
+  const allowedMs = state.config.timing.introduceGraceMs + (state.machine.facts?.stateBytes ?? 0) / builtBytesPerMsMin
+  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWall(turn, progress.sinceWallMs + allowedMs)
+  else progress.isBuildSlow = true
+}
+
+export function simulationBuilt(turn: Turn, plan: number, revision: number): void {
+  const { host } = turn.state
+  if (host.plan?.plan === plan) host.building.delete(revision)
+}
+
+/**
+ * Returns why this peer must not load a version yet, or undefined if its wave has begun (§2b). The waves are those of the upgrade, but
+ * they wait only for probations. So a bad module is noticed before it runs in every host.
+ */
+function waitToLoad(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
+  const { state, now } = turn
+  if (!isIntroducedInWaves(upgrade) || isWaived(progress, 'turn')) return undefined
+  const loading = (progress.loading ??= {
+    sinceMs: now.wallMs,
+    waited: newWaited(),
+    decidedMonoMs: -Infinity,
+    wait: undefined
+  })
+  const lookAgainMs = Math.max(1000, patienceOf(turn) / 3)
+  const isOutdated = progress.evaluating !== state.rosterRevision
+  const dueMonoMs = loading.decidedMonoMs + (isOutdated ? restMsOf(state) : lookAgainMs)
+  if (loading.wait !== undefined && now.monoMs < dueMonoMs) {
+    wakeAtMono(turn, dueMonoMs)
+    return loading.wait
+  }
+  progress.evaluating = state.rosterRevision
+  loading.decidedMonoMs = now.monoMs
+  loading.wait = decide(turn, progress, upgrade, loading)
+  noteWaits(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
+  wakeAtMono(turn, now.monoMs + lookAgainMs)
+  return loading.wait
+}
+
+/** Returns how long to wait for a peer that lacks the code. In a large network, peers announce a download up to a minute late (§13). */
+function patienceOf({ state: { config, roster } }: Turn): number {
+  return Math.min(patienceMs + 1000 * Math.min(roster.size, 60), config.timing.introduceGraceMs)
+}
+
+function decide(
+  turn: Turn,
+  progress: VersionProgress,
+  { schedule, probationMs }: ClassUpgrade,
+  { sinceMs, waited }: LoadingWait
+): WaveWait | undefined {
+  const { state, now } = turn
+  const { version } = progress
+  const own = selfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
+  const { self, members } = schedulePeers(state, progress, { self: own, isWholeClass: true }, now)
+  const serving = peersWhere(state, now, 'serving', version, peer => serves(peer.announcement, version))
+  const pauses = hasWaves(schedule.strategy)
+
+  function statusOf({ peer, phase = 'known', reachable, isBlocked }: PeerFacts): WaveStatus {
+    // A schedule without waves does not pause. The next peer takes the place of a failed one, until the health gate closes.
+    if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
+    if (isStopped(phase) || phase === 'diverged') return 'gone'
+    // A peer that has skipped its probation does not serve the version, and proves nothing.
+    if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && serving.has(peer))) return 'passed'
+    const hasCode = comparePhases(phase, 'rehearsing') >= 0
+    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
+    if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
+    // A peer that goes silent during its probation keeps its place, because the version may be the cause (R18).
+    if (phase === 'introducing' || phase === 'probation') return 'trying'
+    // A probation is announced late (§13), so the version may also have killed a peer that still seems to rehearse.
+    const entry = phase === 'rehearsing' ? state.roster.get(peer) : undefined
+    const mayHaveBegun = entry !== undefined && isReachable(entry, now.monoMs, state.config.timing.introduceGraceMs)
+    return reachable || mayHaveBegun ? 'waiting' : 'gone'
+  }
+
+  // A canary that never returns delays the others only until the deadline.
+  const isOverdue = now.wallMs >= overdueFromMs(state, schedule, version)
+  const order = isOverdue ? defaultOrder : introductionOrderOf(schedule.strategy)
+  return waitForWave(
+    order,
+    self,
+    members.map(each => ({ ...each, status: statusOf(each) }))
+  )
 }

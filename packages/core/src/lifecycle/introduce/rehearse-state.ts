@@ -13,7 +13,7 @@ import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import type { RehearsedState, RoundTripPlans } from '../../state/rehearsed-state.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
+import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
 import { stopOf } from '../../state/stop.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -23,12 +23,12 @@ import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
 import { ensureClass } from './bundles.js'
-import { isCaught } from '../../hosting/why-inconclusive.js'
+import { isCaught } from '../../hosting/judged-version.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
-import { isWaived } from '../../state/approval.js'
 import { inconclusiveWords } from '../../problems/obstacles.js'
+import { isReady } from '../../problems/problems.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -84,14 +84,8 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
   if (!askSettled(turn, progress)) return tried ?? askingWords
   rehearsal.effect = nextEffectId(turn)
-  const { back, roundTrip, replays } = plan
-  turn.effects.push({
-    effect: 'rehearseState',
-    id: rehearsal.effect,
-    version,
-    plan: plan.plan,
-    ...defined({ back, roundTrip, replays })
-  })
+  const { stateVersion: _, ...plans } = plan
+  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans })
   return tried ?? `testing ${subject} ${onCopy}`
 }
 
@@ -214,7 +208,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
-  } else if (isDue(progress)) {
+  } else if (isReady(progress)) {
     const { cause } = outcome
     const withOutput = `its rehearsal on a copy of the state failed: ${wholeWords(cause)}`
     setPhase(turn, version, 'failed', { cause, reason: { ...cause, withOutput } })
@@ -246,14 +240,10 @@ export function endRehearsals(turn: Turn): void {
   for (const progress of state.versions.values()) {
     const { rehearsal, version } = progress
     if (rehearsal.effect === undefined) continue
-    if (isDue(progress) && version > state.running && stopOf(state, version) === undefined) continue
+    if (isReady(progress) && version > state.running && stopOf(state, version) === undefined) continue
     turn.effects.push({ effect: 'cancelRehearsal', id: rehearsal.effect })
     rehearsal.effect = undefined
   }
-}
-
-function isDue({ phase }: VersionProgress): boolean {
-  return phase === 'introduced' || phase === 'waiting'
 }
 
 /** Extends a status text with how long calls will have to wait during the upgrade (§8). */

@@ -1,6 +1,6 @@
 import type { Announcement } from '../../announcement/announcement.js'
 import { namedMax, placeSteps, type PeerCount, type PeerFacts } from '../../state/schedule-inputs.js'
-import type { CountedPeer } from '../../roster/counted-peer.js'
+import type { CountedPeer } from '../../roster/tally.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
 import type { Phase } from '../../phase.js'

@@ -2,19 +2,17 @@ import { pausedByOf } from '../../announcement/announcement.js'
 import { defined } from '../../primitives/defined.js'
 import { isPlacedBefore } from '../../roster/roll-out-position.js'
 import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'
-import { countInRollOut } from '../../gates/count.js'
-import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
+import { countInRollOut, failuresOf, inconclusiveInOwnClass } from '../../gates/count.js'
+import { byId, rollOutPositionOf, type CountedPeer, type RosterQuery } from '../../roster/tally.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
-import { inconclusiveInOwnClass, failuresOf } from '../../gates/failures.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
-import { byId, type RosterQuery } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { isFailurePhase, occupiesLimit, type Phase } from '../../phase.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
+import type { PeerState, VersionProgress, Waited } from '../../state/state.js'
 import { countsOf, isHeld, rowOf, stepOf, toMember, type First, type Row } from './peer-rows.js'
-import { turnMs, waitedMs } from './wait-times.js'
-import { rollOutClassAt } from '../../state/terms.js'
+import { rollOutClassAt, termsAt } from '../../state/terms.js'
+import { trialPolicy } from '../../state/policy.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that
 // announcements do not contain: the first peer of each class in the roll-out order, and the peers that are taking too long.
@@ -29,7 +27,6 @@ export function schedulePeers(
   now: Now
 ): Pick<ScheduleInputs, 'self' | 'members' | 'counts'> {
   const { version, waited } = progress
-  const beginMs = turnMs(state, version, 'waiting')
   const overstays = overstaysIn(state, version)
   const questions = questionsOf(state, progress, { self, isWholeClass })
   const firsts = firstsOf(self, countInRollOut(state, now, questions.order))
@@ -89,7 +86,7 @@ function firstsOf(self: SelfFacts, order: ReadonlyMap<string, SortedList<Placed>
 
 /** Returns a test of whether another peer has kept this peer waiting for longer than the timeout for its phase. */
 function overstaysIn(state: Readonly<PeerState>, version: number) {
-  const [beginMs, upgradeMs] = [turnMs(state, version, 'waiting'), turnMs(state, version, 'trial')]
+  const upgradeMs = turnMs(state, version, 'trial')
   return (phase: Phase | undefined, ms: number) =>
     ms > (phase !== undefined && occupiesLimit(phase) ? upgradeMs : beginMs)
 }
@@ -164,4 +161,46 @@ function amend(members: PeerFacts[], peer: string, change: (facts: PeerFacts) =>
   const index = prefixLength(members, each => each.peer < peer)
   const facts = members[index]
   if (facts?.peer === peer) members[index] = change(facts)
+}
+
+// A schedule can make this peer wait until other peers have upgraded. A peer that never upgrades must not delay the roll-out until the
+// deadline. So this peer adds up how long it has waited for each other peer. The schedule then ignores peers that take longer than a normal
+// upgrade.
+
+/** Records which peers the schedule is currently waiting for. */
+export function noteWaits({ roster }: PeerState, waited: Waited, waitsFor: readonly string[], monoMs: number): void {
+  const begun = new Set(waitsFor)
+  for (const peer of waited.sinceMonoMs.keys()) {
+    if (begun.delete(peer)) continue
+    const totalMs = waitedMs(waited, peer, monoMs)
+    waited.sinceMonoMs.delete(peer)
+    waited.endedMs.set(peer, totalMs)
+    // The other peer may have timed out, so refresh its cached entry in the schedule's inputs.
+    if (totalMs > beginMs) roster.recount(peer)
+  }
+  for (const peer of begun) waited.sinceMonoMs.set(peer, monoMs)
+}
+
+/** Returns the total time for which this peer has waited for another one. */
+export function waitedMs({ endedMs, sinceMonoMs }: Waited, peer: string, monoMs: number): number {
+  return (endedMs.get(peer) ?? 0) + monoMs - (sinceMonoMs.get(peer) ?? monoMs)
+}
+
+/**
+ * How long a peer may take to begin its upgrade once the schedule allows it. Seconds are normally enough, but a peer may first need a
+ * restart or more disk space.
+ */
+export const beginMs = 10 * 60_000
+
+/**
+ * Returns how long a peer may keep other peers waiting. Before that peer begins its upgrade, the limit is `beginMs`. Afterwards, the limit
+ * also includes time for the upgrade and the trial.
+ */
+export function turnMs(state: Readonly<PeerState>, version: number, phase: Phase | undefined): number {
+  const upgrade = termsAt(state.log, state.lineage, version)
+  if (upgrade === undefined || phase === undefined || !occupiesLimit(phase)) return beginMs
+  const { waitMs, idleCommitMs, timeoutMs } = trialPolicy(state, version)
+  const { drainMs, loadMs, transformMs } = state.config.timing
+  const trialMs = timeoutMs > 0 ? timeoutMs : 4 * (waitMs + upgrade.stableMs + idleCommitMs)
+  return beginMs + drainMs + loadMs + transformMs + trialMs
 }

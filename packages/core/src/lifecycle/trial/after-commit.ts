@@ -5,7 +5,7 @@ import { trialPolicy } from '../../state/policy.js'
 import type { Turn } from '../../state/turn.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { applyVerdict, compactTrial, note } from './trial-journal.js'
-import { isWaived } from '../../state/approval.js'
+import { isWaived } from '../../state/state.js'
 
 // An idle peer commits a version that no call has tested. It then keeps the watch of the trial, and goes on judging the calls (§15).
 // A good verdict ends this. A bad verdict is announced as a failure until the figures recover, and starts no rollback.

@@ -1,7 +1,7 @@
 import { classAt } from '../../version-log/version-log.js'
 import { readyProbeMethod } from '../../health/policy.js'
 import { nextVersion } from '../../hosting/goal.js'
-import { countProbe, isEvidence, type ProbeOutcome } from '../../health/probes.js'
+import { countProbe, isEvidence, type ProbeOutcome } from '../../health/judge.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../../state/turn.js'
 import { trialPolicy } from '../../state/policy.js'

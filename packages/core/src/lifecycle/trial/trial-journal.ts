@@ -3,12 +3,11 @@ import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { createTrialWatch, type CallSignals, type TrialWatch } from '../../health/judge.js'
 import type { Now } from '../../now.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
+import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../reason.js'
-import { isWaived } from '../../state/approval.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.

@@ -1,11 +1,15 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { errorPercentOf, type CallFigures, type FailedOutgoingCall } from '../../health/error-rate.js'
-import { keptCrashingBefore, type TrialWatch } from '../../health/judge.js'
-import type { PeerState } from '../../state/state.js'
+import {
+  errorPercentOf,
+  keptCrashingBefore,
+  type CallFigures,
+  type FailedOutgoingCall,
+  type TrialWatch
+} from '../../health/judge.js'
+import { isWaived, type PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../primitives/defined.js'
 import { wholeWords } from '../../reason.js'
-import { isWaived } from '../../state/approval.js'
 
 /** Describes a trial to people (R18). */
 export interface TrialReport {

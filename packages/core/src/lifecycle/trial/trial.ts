@@ -5,49 +5,43 @@ import { traitsOf } from '../../traits.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { noCalls, type CallReport, type FailedCall } from '../../health/error-rate.js'
 import {
   isSuspect,
   judgeHealth,
   keptCrashingBefore,
   missingEvidence,
+  noCalls,
   restartCallCounts,
+  type CallReport,
   type CallSignals,
+  type FailedCall,
   type TrialWatch
 } from '../../health/judge.js'
-import { isRollbackRefused } from '../../hosting/goal.js'
+import { effectiveBack, isRollbackRefused } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
-import { heldOnPathTo, localStopOf } from '../../state/local-stops.js'
-import { stopOf } from '../../state/stop.js'
+import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
+import { heldOnPathTo, localStopOf, stopOf } from '../../state/stop.js'
 import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
-import { whyInconclusive } from '../../hosting/why-inconclusive.js'
-import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
+import { badVerdictOf, judgedVersionOf, whyInconclusive } from '../../hosting/judged-version.js'
 import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
 import {
-  countInconclusiveTime,
-  acceptFailingRoute,
-  recordAnswers,
-  whyRollbackNeedsPerson
-} from './inconclusive-trial.js'
-import {
-  ownWords,
-  wholeWords,
   inSentence,
+  ownWords,
   reasonCodeOf,
   toStoredReason,
+  wholeWords,
   type Reason,
   type Words
 } from '../../reason.js'
 import { judgingPolicy, termsOf } from '../../state/terms.js'
 import { moveUpdate } from '../progress/update-progress.js'
-import { isWaived } from '../../state/approval.js'
 import { inconclusiveWords } from '../../problems/obstacles.js'
+import { judgeAnswers, judgeRoutes, longInconclusiveMs, type InconclusiveTrial } from '../../health/inconclusive.js'
 
 /**
  * Decides the outcome of the current trial (§15).
@@ -386,4 +380,62 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   trial.failure = trial.outage = undefined
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })
+}
+
+/** Decides whether a trial is inconclusive after a report on its answers. The journal keeps the inconclusive result and its baseline. */
+function recordAnswers(turn: Turn, trial: TrialWatch, report: Extract<Fact, { fact: 'health' }>): void {
+  const { version, round, answers, answersBefore, failingRoutes = [] } = report
+  const { off, minCalls } = trialPolicy(turn.state, version)
+  if (trial.answersBefore === undefined && answersBefore !== undefined) {
+    trial.answersBefore = answersBefore
+    note(turn, version, { answersBefore })
+  }
+  if (off || round !== trial.round || answers === undefined || trial.answersBefore === undefined) return
+  const failing = failingRoutes.filter(route => !isAccepted(turn.state, version, route))
+  const doubt = judgeAnswers(answers, trial.answersBefore, minCalls, trial.doubt) ?? judgeRoutes(failing, trial.doubt)
+  setInconclusive(turn, version, trial, doubt)
+}
+
+/** Whether a person has accepted that a route fails: the authors with a resume, or the operator after the replay. */
+function isAccepted(state: Readonly<PeerState>, version: number, route: string): boolean {
+  const replay = state.versions.get(version)?.rehearsal.passed?.replay
+  return state.resumed.has(version) || replay?.differences.some(each => each.isCaught && each.route === route) === true
+}
+
+function setInconclusive(turn: Turn, version: number, trial: TrialWatch, doubt: InconclusiveTrial | undefined): void {
+  if (doubt === trial.doubt) return
+  countInconclusiveTime(turn, trial)
+  trial.doubt = doubt
+  note(turn, version, { doubt: doubt ?? false })
+}
+
+/** Brings `doubtedMs` up to date. */
+function countInconclusiveTime({ now }: Turn, trial: TrialWatch): void {
+  if (trial.doubt !== undefined) trial.doubtedMs += now.monoMs - trial.countedMonoMs
+  trial.countedMonoMs = now.monoMs
+}
+
+/**
+ * Returns why only a person may roll this trial back, if so. Without the limit on inconclusive time, a caller could keep a trial open for days, and then
+ * make it fail.
+ */
+function whyRollbackNeedsPerson(state: Readonly<PeerState>, version: number, trial: TrialWatch): Words | undefined {
+  if (trial.unreadable !== undefined || trial.doubtedMs < longInconclusiveMs) return trial.unreadable
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined || upgrade.back === 'none') return undefined
+  return effectiveBack(state, version, upgrade) !== 'exact' || !upgrade.compatible
+    ? 'it was inconclusive for an hour, and a rollback would set writes aside'
+    : undefined
+}
+
+/** Ends an inconclusive result about a single route after a resume. A rare route may not get its next call for days. */
+function acceptFailingRoute(turn: Turn, { version, trial }: VersionProgress): void {
+  if (trial?.doubt?.kind === 'failingRoute') setInconclusive(turn, version, trial, undefined)
+}
+
+/** Marks an inconclusive trial after a signed resume, so that it holds no other peer. A later inconclusive result holds them again. */
+export function excuseInconclusive(turn: Turn, progress: VersionProgress): void {
+  const { version, trial } = progress
+  acceptFailingRoute(turn, progress)
+  if (trial?.doubt !== undefined) setInconclusive(turn, version, trial, { ...trial.doubt, isExcused: true })
 }

@@ -17,7 +17,7 @@ import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../../pha
 import { answerMs, isAlone, awaitAnnouncements } from '../join.js'
 import { isLooping } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
-import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { unattempted, nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
 import type { Words } from '../../reason.js'
 import { announcesSkip } from '../../roster/entry.js'
@@ -215,15 +215,7 @@ export function walkGate(state: PeerState, progress: VersionProgress, now: Now):
 function beginWalk(turn: Turn, to: number): Walk {
   const { state } = turn
   abandonWalk(turn)
-  const walk: Walk = {
-    from: state.running,
-    to,
-    isBegun: false,
-    isRehearsed: false,
-    effect: undefined,
-    attempt: 0,
-    retryMonoMs: 0
-  }
+  const walk: Walk = { from: state.running, to, isBegun: false, isRehearsed: false, ...unattempted }
   state.walk = walk
   for (const { version, phase, effect } of [...state.versions.values()]) {
     if (version <= state.running || version > to || comparePhases(phase, 'probation') >= 0) continue

@@ -8,11 +8,11 @@ import { recentCrashes } from '../../health/crashes.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { operatorRollback, rollBack } from '../trial/trial.js'
-import { heldOnPathTo } from '../../state/local-stops.js'
+import { heldOnPathTo } from '../../state/stop.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import type { Reason } from '../../reason.js'
-import { isWaived } from '../../state/approval.js'
+import { isWaived } from '../../state/state.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.

@@ -11,14 +11,13 @@ import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
 import { backoffMs, isFinalFailure, type Timing } from '../../config.js'
-import { isBeingBuilt } from '../introduce/building.js'
+import { isBeingBuilt } from '../introduce/introduce.js'
 import { bundlesOf, isSameHost, planOf } from '../../hosting/goal.js'
 import { failIntroduction } from '../../hosting/probation.js'
 import type { Fact, SwitchOutcome } from '../../state/input.js'
 import { isStopped, isSwitching, type Phase } from '../../phase.js'
 import { recordUpgradeTo, leave } from './record-upgrade.js'
-import { heldOnPathTo } from '../../state/local-stops.js'
-import { stopOf } from '../../state/stop.js'
+import { heldOnPathTo, stopOf } from '../../state/stop.js'
 import { needsRefusedVersion } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
 import { crashesMax } from '../../health/judge.js'
@@ -29,7 +28,7 @@ import {
   recordUnreadableData,
   rollbackFailed
 } from '../trial/trial.js'
-import type { Goal, SwitchPurpose } from '../../state/host-state.js'
+import { type HostState, type Goal, type SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-upgrade.js'
@@ -244,19 +243,11 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
 type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
 
 /** Whether a program that has never been ready here runs without a port. Its failure then has advice of its own. */
-function looksLikeWorker(
-  host: PeerState['host'],
-  { object: { program } }: HostPlan,
-  { cause }: SwitchFailure
-): boolean {
+function looksLikeWorker(host: HostState, { object: { program } }: HostPlan, { cause }: SwitchFailure): boolean {
   return !host.began && cause.code === 'programLate' && program !== undefined && mayBeWorker(program)
 }
 
-function switchFailed(
-  turn: Turn,
-  switching: NonNullable<PeerState['host']['switching']>,
-  outcome: SwitchFailure
-): void {
+function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>, outcome: SwitchFailure): void {
   const { state, now } = turn
   const { timing } = state.config
   const { host } = state

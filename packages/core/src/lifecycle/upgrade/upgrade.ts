@@ -7,7 +7,7 @@ import { firstClosed } from '../../gates/all-gates.js'
 import { hasWaves } from '../../gates/waves.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import { askingWords, askSettled } from '../../gates/settled-check.js'
-import type { GateState } from '../../state/gate.js'
+import { type ClosedGate } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
 import { entryOf } from '../../version-log/version-log.js'
@@ -27,10 +27,10 @@ import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
-import { noteWaits } from '../schedule/wait-times.js'
-import { inSentence } from '../../reason.js'
+import { noteWaits } from '../schedule/schedule-peers.js'
+import { type Words, inSentence } from '../../reason.js'
 import { termsOf } from '../../state/terms.js'
-import { localStopOf } from '../../state/local-stops.js'
+import { localStopOf } from '../../state/stop.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
@@ -42,28 +42,18 @@ export function decideUpgrade(turn: Turn): void {
   if (version === undefined || state.lineage === undefined) return
   const progress = progressOf(state, version)
   if (progress.phase !== 'introduced' && progress.phase !== 'waiting') return
+  const waitBecause = (reason: Words): void => setPhase(turn, version, 'waiting', { reason })
   // During a trial, only a version that repairs the running one is allowed to replace it (§4).
   const isRepair = entryOf(state.log, version).descriptor.supersedes.includes(state.running)
   const runs = state.versions.get(state.running)?.phase
-  if (runs === 'trial' && !isRepair) {
-    setPhase(turn, version, 'waiting', {
-      reason: `it waits until the trial of version ${state.running} has ended here`
-    })
-    return
-  }
+  if (runs === 'trial' && !isRepair)
+    return waitBecause(`it waits until the trial of version ${state.running} has ended here`)
   // During a rollback, upgrade only to a version that fixes the running one, and only after a rollback attempt has failed.
-  if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state))) {
-    setPhase(turn, version, 'waiting', {
-      reason: `it waits until version ${state.running}, which failed its trial, is rolled back`
-    })
-    return
-  }
+  if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state)))
+    return waitBecause(`it waits until version ${state.running}, which failed its trial, is rolled back`)
   if (now.monoMs < progress.retryMonoMs) {
     wakeAtMono(turn, progress.retryMonoMs)
-    setPhase(turn, version, 'waiting', {
-      reason: retryReason(state.config.timing, progress.attempt, progress.cause ?? 'unknown')
-    })
-    return
+    return waitBecause(retryReason(state.config.timing, progress.attempt, progress.cause ?? 'unknown'))
   }
   maybeEvaluateSchedule(turn, progress)
   // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
@@ -80,23 +70,14 @@ export function decideUpgrade(turn: Turn): void {
   }
   const { host } = state
   // A read-only host cannot build the new state. Repeated upgrade attempts would also keep the peer from replacing that host.
-  if (host.isSpent) {
-    setPhase(turn, version, 'waiting', { reason: 'the host process cannot write, and is replaced first' })
-    return
-  }
+  if (host.isSpent) return waitBecause('the host process cannot write, and is replaced first')
   if (host.switching === undefined && host.status === 'down' && !isLooping(turn)) {
-    const reason = inSentence(
-      host.lastError ?? 'it is starting',
-      clause => `the host process is down: ${clause}; the upgrade waits for it`
-    )
-    setPhase(turn, version, 'waiting', { reason })
-    return
+    const cause = host.lastError ?? 'it is starting'
+    return waitBecause(inSentence(cause, clause => `the host process is down: ${clause}; the upgrade waits for it`))
   }
   if (host.switching !== undefined) return
-  if (lacksProbeBaseline(turn, progress)) {
-    setPhase(turn, version, 'waiting', { reason: 'it probes the running version first, to compare the two versions' })
-    return
-  }
+  if (lacksProbeBaseline(turn, progress))
+    return waitBecause('it probes the running version first, to compare the two versions')
   beginUpgrade(turn, progress)
 }
 
@@ -257,10 +238,7 @@ function canHaveMembers(state: PeerState, progress: VersionProgress): boolean {
  * Converts the reason for a blocked upgrade to the form used in announcements. Other peers use it to trace which peer is waiting for which
  * (R18).
  */
-export function announcedWait({
-  waitsFor,
-  cause: { kind, untilMs }
-}: Extract<GateState, { open: false }>): AnnouncedWait {
+export function announcedWait({ waitsFor, cause: { kind, untilMs } }: ClosedGate): AnnouncedWait {
   return {
     kind,
     ...defined({

@@ -1,26 +1,24 @@
-import type { Descriptor } from '../../descriptor/descriptor.js'
-import type { JournalEntry } from '../../state/journal-entries.js'
-import type { Launch } from '../../state/update.js'
-import { chainIdPrefix, classAt, type Lineage, type VersionLog } from '../../version-log/version-log.js'
-import { restoreUpdates } from '../progress/update-progress.js'
-import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
-import { rollbackTargetOf, historyOfJournal, updateRanVersions } from '../../state/history.js'
-import { createTrialWatch } from '../../health/judge.js'
-import type { FoundState } from '../../state/input.js'
-import type { Now } from '../../now.js'
-import { discardOrdersBeforeJoin } from '../join.js'
-import { notRestored, restored } from '../retire/old-states.js'
-import { foldHold } from '../../state/local-stops.js'
-import { foldOrder } from '../orders/operator.js'
-import { isSwitching } from '../../phase.js'
-import { replayUnusedTime } from '../retire/unused-time.js'
-import type { PeerState, VersionProgress } from '../../state/state.js'
-import { foldResumed } from '../orders/stops.js'
-import { foldTrial } from '../trial/trial-journal.js'
-import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
-import { endWalk, newProgress, forgetRehearsal, setPhase, type Turn } from '../../state/turn.js'
-import { fromStoredReason } from '../../reason.js'
-import { noClass } from '../../roster/admission.js'
+import type { JournalEntry } from '../state/journal-entries.js'
+import { chainIdPrefix, classAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
+import { recordUpgradeTo, leave } from './upgrade/record-upgrade.js'
+import { rollbackTargetOf, historyOfJournal, updateRanVersions } from '../state/history.js'
+import { createTrialWatch } from '../health/judge.js'
+import { type Fact, type FoundState } from '../state/input.js'
+import type { Now } from '../now.js'
+import { discardOrdersBeforeJoin } from './join.js'
+import { notRestored, restored } from './retire/clean.js'
+import { foldHold, holdEntries } from '../state/stop.js'
+import { foldOrder, foldResumed } from './orders.js'
+import { isSwitching } from '../phase.js'
+import { replayUnusedTime, unusedTimeEntry } from './retire/retire.js'
+import { approvalWords, type PeerState, type VersionProgress } from '../state/state.js'
+import { compactTrial, foldTrial } from './trial/trial-journal.js'
+import { abortWalk, isWalkStopped, walkTo } from './upgrade/multi-version-upgrade.js'
+import { unattempted, endWalk, newProgress, forgetRehearsal, setPhase, type Turn } from '../state/turn.js'
+import { fromStoredReason, toStoredReason, wholeWords } from '../reason.js'
+import { noClass } from '../roster/entry.js'
+import { defined } from '../primitives/defined.js'
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last
@@ -43,25 +41,14 @@ import { noClass } from '../../roster/admission.js'
  *
  * The state is also damaged if it belongs to another version history, or if it is missing although the journal has a `began` entry.
  */
-export function startBoot(
-  turn: Turn,
-  boot: {
-    epoch: number
-    entries: readonly JournalEntry[]
-    found: FoundState | undefined
-    bundles: readonly string[]
-    others?: readonly Descriptor[]
-    launch?: Launch
-  }
-): void {
+export function startBoot(turn: Turn, boot: Extract<Fact, { fact: 'start' }>): void {
   const { state } = turn
   state.started = true
   state.epoch = boot.epoch
   state.startedMonoMs = state.host.startingMonoMs = turn.now.monoMs
   state.downtime.ms = 0
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
-  for (const bundle of boot.bundles)
-    state.bundles.set(bundle, { status: 'ready', effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined })
+  for (const bundle of boot.bundles) state.bundles.set(bundle, { status: 'ready', ...unattempted, cause: undefined })
   state.log = historyOfJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
     foldHold(state.holds, entry)
@@ -152,7 +139,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       foldTrial(state, entry, { wallMs, monoMs })
       break
     case 'walk':
-      state.walk = { from: entry.from, to: entry.version, isBegun: true, ...newWalk }
+      state.walk = { from: entry.from, to: entry.version, isBegun: true, isRehearsed: true, ...unattempted }
       break
     case 'served':
       state.lowest = entry.low
@@ -183,8 +170,6 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       foldOrder(state, entry.version, entry.word, wallMs)
   }
 }
-
-const newWalk = { isRehearsed: true, effect: undefined, attempt: 0, retryMonoMs: 0 }
 
 function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined): void {
   const { state } = turn
@@ -234,4 +219,69 @@ function resumeIntroductions(turn: Turn): void {
     progress.watchedMonoMs = turn.now.monoMs
     progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialWatch(turn.now)) : undefined
   }
+}
+
+/** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
+export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
+  const { lineage, log } = state
+  const policy: JournalEntry[] = Object.keys(state.policy).length === 0 ? [] : [{ type: 'policy', set: state.policy }]
+  if (lineage === undefined) {
+    const reset = { type: 'reset', atMs: now.wallMs, ...defined({ ran: state.ranBeforeReset }) } as const
+    return [...(state.isReset ? [reset] : []), ...holdEntries(state.holds, []), ...policy]
+  }
+  const chainId = (version: number): string => chainIdPrefix(log, version) ?? ''
+  const entries: JournalEntry[] = [
+    // The list of versions that this peer has run (`lineage.ran`) is not stored, because a restart derives it from the phases.
+    {
+      type: 'joined',
+      lineage: { since: lineage.since, className: lineage.className },
+      version: state.joinedAt,
+      chainId: chainId(state.joinedAt)
+    }
+  ]
+  if (state.host.began) entries.push({ type: 'began' })
+  if (state.isolationCauses !== undefined) entries.push({ type: 'isolation', causes: state.isolationCauses })
+  if (state.running !== state.joinedAt) {
+    entries.push({ type: 'running', version: state.running, chainId: chainId(state.running) })
+  }
+  if (state.walk?.isBegun === true) {
+    const { from, to } = state.walk
+    entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
+  }
+  for (const [version, { order, isByOperator, isExcused, monoMs }] of state.resumedHere) {
+    const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
+    const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
+    if (order !== undefined) entries.push({ ...resumed, order, ...(isExcused && { isExcused }) })
+    if (isByOperator) entries.push(resumed)
+  }
+  for (const progress of state.versions.values()) {
+    const { version, phase, cause, attempt, readyMs, missedProbation, rehearsal } = progress
+    entries.push({
+      type: 'phase',
+      version,
+      chainId: chainId(version),
+      phase,
+      ...defined({ cause: wholeWords(cause), reason: toStoredReason(cause) }),
+      ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
+      ...defined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
+    })
+    const of = { version, chainId: chainId(version) }
+    if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
+    if (progress.trial !== undefined)
+      entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now, progress) })
+    for (const word of approvalWords) if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
+  }
+  const { tested, afterCommit } = state
+  if (tested !== undefined)
+    entries.push({ type: 'trial', version: tested, chainId: chainId(tested), verdict: 'passed' })
+  if (afterCommit !== undefined) {
+    const { version, watch } = afterCommit
+    entries.push({ type: 'trial', version, chainId: chainId(version), ...compactTrial(watch, now), verdict: 'open' })
+  }
+  for (const [version, quiet] of state.quiet) {
+    // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
+    if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
+  }
+  entries.push(...[...state.update.versions.values()].map(each => toUpdateEntry(state, each)))
+  return [...entries, ...holdEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]
 }
