@@ -53,16 +53,14 @@ test('a failure on an overlay counts only on a plain copy', { ...options, ...nee
   const peer = author.network.addPeer('first')
   await startAsOrdinaryUser(peer)
   const release = async (code: string, more = '') => {
-    writeFileSync(
-      author.path('app/step.cjs'),
-      `const fs = require('fs'); process.chdir(process.env.INSTAR_DATA); ${code}`
-    )
-    await author.succeed(`release app ${quickly} --on-upgrade '{node} step.cjs' ${more}`)
+    writeFileSync(author.path('app/step.cjs'), `const fs = require('fs'); process.chdir(process.argv[2]); ${code}`)
+    await author.succeed(`release app ${quickly} --on-upgrade {node}\tstep.cjs\t{data} ${more}`.trim())
   }
   const says = (words: string) =>
     peer.until(`says "${words}"`, ({ versions }) => versions.at(-1)?.reason?.includes(words) === true)
   for (const n of [2, 3]) await release(`fs.appendFileSync('log', fs.readdirSync('photos').length + ' ${n},')`)
   expect(readFileSync(author.path('disk/data/log'), 'utf8')).toBe('7 2,7 3,')
+  expect(await author.succeed('log')).not.toContain('plain copy')
 
   await release(`fs.renameSync('photos', 'library')`, '--no-wait')
   await says('no room for a plain copy')

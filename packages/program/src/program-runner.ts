@@ -19,7 +19,7 @@ import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
 import { configOf } from './command-line.js'
 import { Databases, runAfterRestore } from './databases.js'
-import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
+import { isOccupant, occupy, occupyAll, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
 import { assertFree, hasSecondPorts, loopback, Ports, type BoundEndpoint } from './ports.js'
 import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from './program-commands.js'
@@ -241,8 +241,10 @@ export class ProgramRunner {
     try {
       if (parts !== undefined) assertParts(parts, occupation.space)
       if (this.#beside === undefined) await this.stop()
-      await occupy(stateDirectory, occupation, signal)
-      await volumes?.restore(occupation, signal)
+      await occupyAll([
+        () => occupy(stateDirectory, occupation, signal),
+        async () => volumes?.restore(occupation, signal)
+      ])
     } catch (thrown) {
       throw stateError(thrown, stateDirectory)
     }

@@ -111,8 +111,9 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   const over = AbortSignal.any([signal, end.signal])
   const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
     const counts = overlays.size === 0 || over.aborted || isClear(result)
-    // A plain copy needs the room. After a failure, the next cleanup deletes the snapshots.
-    if (!counts) for (const each of directoriesOf(runner.place)) await discardSnapshot(each).catch(() => undefined)
+    // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
+    if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
+      for (const each of directoriesOf(runner.place)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
     return [result, counts] as const
   })

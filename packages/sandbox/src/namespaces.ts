@@ -254,7 +254,7 @@ export class Namespaces {
   }
 
   async #start(): Promise<void> {
-    const { roots, ports } = this.#init
+    const { roots, ports, isVolatile } = this.#init
     let output = ''
     const stderr = this.#holder.stderr as Socket
     stderr.on('data', (chunk: Buffer) => (output ||= chunk.toString().split('\n')[0] ?? ''))
@@ -262,8 +262,9 @@ export class Namespaces {
       this.#holder.once('message', ({ pid = 0 }: Answer) => resolve(pid))
       stderr.once('close', () => reject(failureOf(output)))
     })
-    // Linux closes this folder even to its owner, which would stop tools that measure or copy the peer's directory.
-    for (const { directory } of roots.values()) chmodSync(join(directory, 'work/work'), 0o700)
+    // Linux closes these folders even to their owner, which would stop tools that measure or copy the peer's directory.
+    for (const name of isVolatile ? ['', 'incompat', 'incompat/volatile'] : [''])
+      for (const { directory } of roots.values()) chmodSync(join(directory, 'work/work', name), 0o700)
     if (ports !== undefined) this.#pasta = await Pasta.start(this.#pid, ports)
   }
 

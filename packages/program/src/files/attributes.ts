@@ -24,10 +24,23 @@ export async function copyAttributes(source: Buffer, wanted: Stats, target: Buff
   if (hasOtherOwner) await noLinks.at(target, entry => lchown(entry, wanted.uid, wanted.gid)).catch(unlessForeign)
   if (wanted.isSymbolicLink()) return
   // A directory stays writable until the last round has filled it.
-  if ((await copyExtendedAttributes(source, target)) || hasOtherOwner || mode !== wanted.mode)
+  if ((await replaceExtendedAttributes(target, extendedAttributesOf(source))) || hasOtherOwner || mode !== wanted.mode)
     await noLinks.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
   if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
     await noLinks.on(target, pinned => utimes(pinned, wanted.atimeMs / 1000, wanted.mtimeMs / 1000))
+}
+
+/** All attributes of a folder, in a form that JSON can store. */
+export type FolderAttributes = [uid: number, gid: number, mode: number, extended: Array<[string, string]>]
+
+/** Sets them, as far as this process may. */
+export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, extended]: FolderAttributes): Promise<void> {
+  await noLinks.on(folder, pinned => chown(pinned, uid, gid)).catch(unlessForeign)
+  await replaceExtendedAttributes(
+    folder,
+    extended.filter(([name]) => copiedNames.test(name))
+  ).catch(unlessForeign)
+  await noLinks.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(unlessForeign)
 }
 
 /** Gives a folder the owner and the mode of another one, as far as this process may. Containers change both at the top of a volume. */
@@ -45,7 +58,7 @@ function isOfContainer(folder: string): boolean {
 }
 
 /** Only root can give files away. The service runs as this process's user, so it can use the copy anyway. */
-export function unlessForeign(error: unknown): void {
+function unlessForeign(error: unknown): void {
   if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
 }
 
@@ -95,8 +108,8 @@ export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stat
 }
 
 /** Returns whether the attributes differed. The caller must then set the mode again. */
-async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<boolean> {
-  const [wanted, present] = [extendedAttributesOf(source), extendedAttributesOf(target)]
+async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[string, string]>): Promise<boolean> {
+  const present = extendedAttributesOf(target)
   if ([...wanted].join() === [...present].join()) return false
   // Only a writable entry accepts attributes. An ACL can take that right away, which is why ACLs come last.
   await noLinks.on(target, pinned => chmod(pinned, 0o700))
@@ -104,7 +117,7 @@ async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<b
     for (const name of present.keys()) noLinks.at(target, entry => xattr().removeAttributeSync(entry.toString(), name))
     setExtendedAttributes(target, wanted)
   } catch (cause) {
-    const what = `The extended attributes of ${source.toString()} cannot be copied (${messageOf(cause)})`
+    const what = `The extended attributes for ${target.toString()} cannot be copied (${messageOf(cause)})`
     throw new InstarError('AccessDenied', `${what}: keep the peer on a disk that can store them.`, { cause })
   }
   return true

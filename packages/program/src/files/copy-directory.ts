@@ -70,6 +70,7 @@ export class DirectoryCopy {
   readonly #to: string
   readonly #helper = fileHelper
   #idInHelper: string | undefined
+  #locked: readonly Entry[] = []
   #isLast = false
 
   constructor(init: DirectoryCopyInit) {
@@ -116,6 +117,7 @@ export class DirectoryCopy {
   async #round() {
     const begun = performance.now()
     const found = await this.#scan.next(this.#isLast)
+    await this.#setLockedModes(0o700)
     const gone: string[] = []
     this.#marks.forEach((mark, path) => found.get(path)?.mark[0] === mark[0] || gone.push(path))
     for (const path of gone) this.#forget(path)
@@ -133,12 +135,17 @@ export class DirectoryCopy {
     await this.#each(large, 1, update)
     await this.#each(small, filesAtOnce, update)
     await this.#each(hardLinks, filesAtOnce, entry => this.#link(entry))
-    for (const { path, stats } of this.#isLast ? locked : [])
-      await noLinks.on(this.#target(path), folder => chmod(folder, stats.mode & 0o7777))
+    this.#locked = this.#isLast || this.#init.isSuspended === true ? locked : []
+    await this.#setLockedModes(0)
     if (this.#init.isDurable === true) await this.#sync()
     this.#bytes = size.bytes
     await this.#rest()
     return { ...size, changedCount: changed.length, lastRoundMs: performance.now() - begun }
+  }
+
+  async #setLockedModes(added: number): Promise<void> {
+    for (const { path, stats } of this.#locked)
+      await noLinks.on(this.#target(path), folder => chmod(folder, (stats.mode & 0o7777) | added))
   }
 
   async #assertRoom(entries: readonly Entry[]): Promise<void> {
@@ -147,7 +154,7 @@ export class DirectoryCopy {
   }
 
   async #sync(): Promise<void> {
-    const paths = [...this.#unsynced].filter(path => path === '/' || this.#marks.has(path))
+    const paths = [...this.#unsynced].filter(path => path === '/' || /^[df]/.test(this.#marks.get(path) ?? ''))
     // Callers must not wait for the writes of other programs.
     if (this.#isLast || paths.length <= singleSyncsMax || !(await maybeSyncFileSystem(this.#init.to)))
       await this.#each(paths, filesAtOnce, path => noLinks.sync(this.#target(path)))
@@ -259,7 +266,7 @@ export class DirectoryCopy {
       if (stats.isFile()) isWritten = await this.#copyFile(entry, isNew)
       else if (stats.isSymbolicLink()) {
         await noLinks.remove(target)
-        await noLinks.at(target, name => symlink(toBytes(mark.slice(1)), name))
+        await noLinks.at(target, name => symlink(toBytes(mark.slice(mark.indexOf(' ') + 1)), name))
       } else if (isWhiteout(stats)) await makeWhiteout(target)
       else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
     } catch (error) {

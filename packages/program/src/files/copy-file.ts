@@ -39,9 +39,11 @@ export async function assertRoomFor(entries: readonly Entry[], from: string, to:
   )
   await noLinks.remove(probe)
   if (canClone && free >= spare) return
+  // A rollback leaves no spare room, and must not omit a volume.
+  const orKeep = ', or mark a volume of media as kept with `instar service config --set kept.<volume>=yes`'
   throw new InstarError(
     'DiskFull',
-    `A copy of ${from} needs ${sizeWords(needed)}, but the disk that holds ${to} has ${sizeWords(free)} free: free some space, or mark a volume of media as kept with \`instar service config --set kept.<volume>=yes\`.`,
+    `A copy of ${from} needs ${sizeWords(needed)}, but the disk that holds ${to} has ${sizeWords(free)} free: free some space${spare === 0 ? '' : orKeep}.`,
     { detail: { path: to } }
   )
 }

@@ -9,7 +9,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { lstat, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { InstarError, invariant, unlessMissing } from '@instar/core'
+import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { fileHelper, isInside, noLinks, sizeOfFolder, sizeWithin } from '@instar/disk'
 import { copyAccess } from './attributes.js'
 import { DirectoryCopy, type CopiedRounds, type DirectoryCopyInit } from './copy-directory.js'
@@ -28,7 +28,7 @@ import {
 } from './directories.js'
 import { dataFolderOf, findBinding, storeOf, writeBinding } from './binding.js'
 import { isRoot } from './roots.js'
-import { remember, SnapshotBase } from './snapshot-base.js'
+import { excludeAsBase, large, remember, SnapshotBase } from './snapshot-base.js'
 import { continueSwap, discardSwap, reserveRoomForSwap, SnapshotSwap } from './swap-differences.js'
 import { CompareThreads } from './write-differences.js'
 
@@ -49,9 +49,6 @@ interface Prepared {
 
 /** The work ahead for each state directory. It ends with this process, because a power loss can change a file and keep its times. */
 const prepared = new Map<string, Prepared>()
-
-/** A plain copy of a smaller folder takes only a moment. */
-const large = { entries: 2000, bytes: 64 * 1024 * 1024 }
 
 /** Whether all files of a state are in the data folder. */
 export function isOccupant(stateDirectory: string, space: string): boolean {
@@ -87,6 +84,17 @@ export async function occupy(stateDirectory: string, { space, keep }: Occupation
   if ((await entriesOf(data)).length > 0)
     throw new InstarError('StateDamaged', `The folder ${data} contains files that belong to no state: move them away.`)
   await (swap?.isNeeded ? swap.finish(undefined, signal) : move(stateDirectory, { phase: 'in', space }, signal))
+}
+
+/** Brings several folders back, and repeats a step that lacks room. A later folder may hold the files that have filled the disk. */
+export async function occupyAll(steps: ReadonlyArray<() => Promise<void>>): Promise<void> {
+  const failed: Array<() => Promise<void>> = []
+  for (const step of steps)
+    await step().catch((thrown: unknown) => {
+      if (!['DiskFull', 'ENOSPC'].includes(errorCodeOf(thrown))) throw thrown
+      failed.push(step)
+    })
+  for (const step of failed) await step()
 }
 
 /** Does most of a later `occupy` while the service runs. @throws InstarError DiskFull */
@@ -130,8 +138,9 @@ export async function prepareSnapshot(
     const [threads, base] = [how.isDurable ? new CompareThreads() : undefined, SnapshotBase.find(stateDirectory)]
     takePrepared(stateDirectory)
     prepared.set(stateDirectory, { copy, isLive, threads, atMs: performance.now() })
-    if (base !== undefined) await reserveRoomForSwap(stateDirectory)
-    return await copy.catchUp({ ...how, signal, threads, base })
+    const done = await copy.catchUp({ ...how, signal, threads, base })
+    if (how.isDurable && done.files > 0) await reserveRoomForSwap(stateDirectory, 256 * 1024 + 16 * done.files)
+    return done
   } catch (thrown) {
     await discardSnapshot(stateDirectory)
     throw thrown
@@ -282,6 +291,7 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
     invariant(await renameEntries(complete, to, phase), 'a folder is on the file system of its parent')
     await noLinks.remove(complete)
   }
+  if (phase === 'out') await excludeAsBase(own)
   for (const path of [to, from]) await noLinks.sync(path)
   if (phase === 'out') return setOccupant(stateDirectory, { phase: 'gone', space })
   await settleOccupant(stateDirectory, space)

@@ -21,6 +21,7 @@ import {
   discardSnapshot,
   isOccupant,
   occupy,
+  occupyAll,
   prepareReturn,
   prepareSnapshot,
   takeSnapshot,
@@ -164,13 +165,13 @@ export class FolderVolumes {
 
   /** Gives each volume its snapshot of a state, if it has one. No command may run. */
   async restore({ space, keep }: Occupation, signal: AbortSignal): Promise<void> {
-    for (const name of this.#names().filter(
-      each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space)
-    )) {
+    const names = this.#names().filter(each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space))
+    const stepOf = (name: string) => async () => {
       await this.#settle(name)
       const directory = this.directoryOf(name)
       await occupy(directory, { space, keep: ownerOf(directory) === undefined ? undefined : keep }, signal)
     }
+    await occupyAll(names.map(stepOf))
   }
 
   /** Prepares all volumes for a command of `program` on a state. No command may run. */

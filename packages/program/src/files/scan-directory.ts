@@ -154,7 +154,7 @@ export class DirectoryScan {
       isFinal: isSure && round.begunMs - ctimeMs >= (ctimeMs % 1000 === 0 ? recentMs : coarseMs),
       source: isLasting ? toArgument(from + path) : undefined
     })
-    if (stats.isSymbolicLink()) return entry(`l${readlinkSync(pinned, 'latin1')}`)
+    if (stats.isSymbolicLink()) return entry(`l${uid}:${gid} ${readlinkSync(pinned, 'latin1')}`)
     if (stats.isDirectory()) {
       const flaw = isLive || enters ? whyNotRestorable(toBytes(from + path), stats, round.root) : undefined
       const isShut = flaw !== undefined || ((mode & 0o100) === 0 && process.geteuid?.() !== 0)

@@ -6,7 +6,7 @@
 
 import { hash } from 'node:crypto'
 import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
-import { statfs } from 'node:fs/promises'
+import { statfs, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileHelper, maybeSyncFileSystem, noLinks, replaceFile } from '@instar/disk'
 import { extendedAttributesOf } from './attributes.js'
@@ -14,6 +14,9 @@ import { dataFolderOf, storeOf } from './binding.js'
 import { hasSameContent } from './compare-folders.js'
 import { partsFolder } from './directories.js'
 import { fromText, toBytes, type Entry } from './scan-directory.js'
+
+/** A plain copy of a smaller folder takes only a moment. */
+export const large = { entries: 2000, bytes: 64 * 1024 * 1024 }
 
 /** The fingerprints for each state directory. The first one stands for the snapshot that they describe. */
 const remembered = new Map<string, Float64Array>()
@@ -42,6 +45,10 @@ export class SnapshotBase {
     return newest === undefined ? undefined : new SnapshotBase(directory, newest)
   }
 
+  get hasFingerprints(): boolean {
+    return this.#known.size > 1
+  }
+
   /** Whether the fingerprint of a file proves that it equals `kept`, which the snapshot has at its path. */
   knows(fingerprint: number, stats: Stats, kept: Stats): boolean {
     return this.#known.has(fingerprint) && looksEqual(stats, kept)
@@ -66,6 +73,11 @@ export class SnapshotBase {
 export function remember(directory: string, snapshot: string, fingerprints: Iterable<number>): void {
   for (const each of remembered.keys()) if (!existsSync(each)) remembered.delete(each)
   remembered.set(directory, new Float64Array([identityOf(snapshot), ...fingerprints]))
+}
+
+/** Marks a folder with files that were in the data folder. Another process may still write to them, so they are never shared. */
+export function excludeAsBase(folder: string): Promise<void> {
+  return noLinks.on(folder, pinned => utimes(pinned, 0, 0))
 }
 
 /** Stores the fingerprints for the next start. No service may run any more. */
@@ -132,7 +144,7 @@ function snapshotsOf(directory: string): string[] {
   const found = paths.flatMap(path => {
     const stats = lstatSync(path, { throwIfNoEntry: false })
     // Only a rename changes a snapshot, and that leaves its modification time alone.
-    return stats?.isDirectory() === true ? { path, ms: stats.mtimeMs } : []
+    return stats?.isDirectory() === true && stats.mtimeMs > 0 ? { path, ms: stats.mtimeMs } : []
   })
   return found.sort((a, b) => b.ms - a.ms).map(each => each.path)
 }

@@ -15,13 +15,19 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf, invariant } from '@instar/core'
 import { noLinks, syncTree } from '@instar/disk'
 import pLimit from 'p-limit'
-import { copyAccess, copyAttributes, unlessForeign } from './attributes.js'
+import {
+  copyAccess,
+  copyAttributes,
+  extendedAttributesOf,
+  setFolderAttributes,
+  type FolderAttributes
+} from './attributes.js'
 import { dataFolderOf, storeOf } from './binding.js'
 import { DirectoryCopy } from './copy-directory.js'
 import { assertRoomFor, copyContents } from './copy-file.js'
 import { directoryOf, isRenamed, makeDirectory, setOccupant, settleOccupant, type Occupant } from './directories.js'
 import { DirectoryScan, fromText, isReplaced, toBytes, type Entry, type OpenFiles } from './scan-directory.js'
-import { fingerprintOf, remember, SnapshotBase } from './snapshot-base.js'
+import { fingerprintOf, large, remember, SnapshotBase } from './snapshot-base.js'
 
 type Entries = ReadonlyMap<string, Entry>
 
@@ -29,18 +35,16 @@ interface Differences {
   /** The topmost paths that differ. Their numbers in this list are their names while they are gathered. */
   readonly moved: string[]
   /** The folders that differ only in their attributes. */
-  readonly folders: string[]
+  readonly folders: Array<[path: string, forData: FolderAttributes, forSnapshot: FolderAttributes]>
   /** The gathered names of the shared files, each with the name of its copy. */
   readonly copied: Array<[string, number]>
 }
 
-/** Disk space that a swap frees first, so that it can write its plan on a full disk. */
-const reserveBytes = 128 * 1024
-
-/** Creates that reserve, unless it exists. */
-export async function reserveRoomForSwap(directory: string): Promise<void> {
+/** Holds disk space for the plan and the folders of a swap, which can then run on a full disk. With 0, it frees that space. */
+export async function reserveRoomForSwap(directory: string, bytes: number): Promise<void> {
   const path = join(storeOf(directory), 'reserve')
-  if (!existsSync(path)) await noLinks.create(path, randomBytes(reserveBytes / 2).toString('hex'))
+  await noLinks.remove(path)
+  if (bytes > 0) await noLinks.create(path, randomBytes(bytes).toString('base64').slice(0, bytes))
 }
 
 /** Deletes the copies of a comparison. No swap may be unfinished. */
@@ -81,14 +85,18 @@ export class SnapshotSwap {
     return this
   }
 
-  /** False if the snapshot shares nothing, and can simply move into the data folder. */
+  /** False if the snapshot can simply move into the data folder. A large one is better swapped, so that it stays the base. */
   get isNeeded(): boolean {
-    return [...this.#kept.values()].some(each => this.#isShared(each))
+    const all = [...this.#kept.values()]
+    const isLarge = all.length > large.entries || all.reduce((sum, each) => sum + each.stats.size, 0) > large.bytes
+    return (isLarge && this.#base.hasFingerprints) || all.some(each => this.#isShared(each))
   }
 
   /** Does most of the work while the service runs. @throws InstarError DiskFull */
   async prepare(): Promise<void> {
-    await this.#copy(await this.#compare(false))
+    const differences = await this.#compare(false)
+    await this.#copy(differences)
+    await reserveRoomForSwap(this.#directory, 2 * roomOf(differences) + JSON.stringify(differences).length)
   }
 
   /** Makes the swap. @param before the state in the data folder, if it is still needed @throws InstarError DiskFull */
@@ -99,11 +107,12 @@ export class SnapshotSwap {
     // Delete first, because a failed migration may have filled the disk.
     for (const path of before === undefined ? differences.moved : [])
       await inOpenFolder(this.#data + path, noLinks.remove)
-    await noLinks.remove(join(storeOf(directory), 'reserve'))
     await this.#copy(differences)
     await noLinks.create(join(work, move), JSON.stringify({ ...differences, to }))
     // This empty folder says that the state has files.
     await syncAll([join(work, move), work, dirname(work), dirname(await makeDirectory(directory, to))])
+    // There is no way back from the next step, so the room must be there.
+    await reserveRoomForSwap(directory, roomOf(differences)).finally(() => reserveRoomForSwap(directory, 0))
     const occupant = { phase: 'gather', space: this.space, move } as const
     await setOccupant(directory, occupant)
     await continueSwap(directory, occupant, signal)
@@ -120,7 +129,8 @@ export class SnapshotSwap {
       // All names of a file stay or move together.
       const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(onError))
       if (isEqual === true) for (const each of all) this.#equal.add(each)
-      else (isFolder(entry) && isFolder(kept) ? folders : moved).push(entry.path)
+      else if (!kept || !isFolder(kept) || !isFolder(entry)) moved.push(entry.path)
+      else folders.push([entry.path, attributesOf(this.#base.path, kept), attributesOf(this.#data, entry)])
     }
     const gathered = new Map(moved.map((path, i) => [path, `${i}`]))
     for (const path of [...this.#kept.keys()].filter(each => !found.has(each))) {
@@ -138,8 +148,7 @@ export class SnapshotSwap {
   async #isEqual(entry: Entry, names: readonly Entry[]): Promise<boolean> {
     const [{ path, stats, mark }, kept] = [entry, this.#kept.get(entry.path)]
     if (kept === undefined) return false
-    if (!stats.isFile())
-      return /^[dl]/.test(mark) && mark === kept.mark && stats.uid === kept.stats.uid && stats.gid === kept.stats.gid
+    if (!stats.isFile()) return /^[dl]/.test(mark) && mark === kept.mark
     const keptNames = this.#names.get(kept.stats.ino) ?? [kept]
     if (
       keptNames.length !== names.length ||
@@ -162,6 +171,7 @@ export class SnapshotSwap {
     const work = workFolderOf(this.#directory)
     const inodes = [...new Set(copied.map(([, inode]) => inode))].filter(each => !this.#copied.has(each))
     const entries = inodes.flatMap(each => this.#names.get(each)?.[0] ?? [])
+    await reserveRoomForSwap(this.#directory, 0)
     await noLinks.makeFolder(join(work, 'copies'))
     if (entries.length === 0) return
     await assertRoomFor(entries, directoryOf(this.#directory, this.space), work, 0)
@@ -213,7 +223,7 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
     await noLinks.remove(join(work, 'copies'))
     await cross(join(data, leaving), join(snapshot, coming), signal)
     await cross(join(snapshot, leaving), join(data, coming), signal)
-    const changed = [...(await place(data, coming, plan)), ...(await place(snapshot, coming, plan))]
+    const changed = [...(await place(data, coming, plan, 1)), ...(await place(snapshot, coming, plan, 2))]
     await syncAll([...new Set(changed)].map(toBytes))
     for (const root of [data, snapshot]) await noLinks.remove(join(root, coming))
     await syncAll([data, snapshot])
@@ -225,18 +235,14 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
 }
 
 /** Returns the folders that need a sync. */
-async function gather(root: string, name: string, { moved, folders }: Differences): Promise<string[]> {
+async function gather(root: string, name: string, { moved }: Differences): Promise<string[]> {
   const [top, into] = [fromText(root), fromText(join(root, name))]
   await noLinks.makeFolder(join(root, name))
   await copyAccess(root, join(root, name))
-  for (const [i, path] of folders.entries()) {
-    await noLinks.makeFolder(join(root, name, `folder${i}`))
-    await copyFolderAttributes(below(top, path), `${into}/folder${i}`)
-  }
   for (const [i, path] of moved.entries())
     if (exists(below(top, path)) && !exists(`${into}/${i}`))
       await inOpenFolder(below(top, path), entry => moveEntry(entry, toBytes(`${into}/${i}`)))
-  return [top, into, ...folders.map((_, i) => `${into}/folder${i}`)]
+  return [top, into]
 }
 
 /** Moves a folder to the other side. Between file systems, it is copied. */
@@ -254,7 +260,7 @@ async function cross(from: string, to: string, signal: AbortSignal): Promise<voi
 }
 
 /** Returns the folders that need a sync. An entry that another process has created meanwhile gets a suffix. */
-async function place(root: string, name: string, { moved, folders }: Differences): Promise<string[]> {
+async function place(root: string, name: string, { moved, folders }: Differences, side: 1 | 2): Promise<string[]> {
   const [top, from] = [fromText(root), fromText(join(root, name))]
   if (!exists(from)) return []
   for (const [i, path] of moved.map(each => below(top, each)).entries()) {
@@ -264,11 +270,9 @@ async function place(root: string, name: string, { moved, folders }: Differences
       await moveEntry(toBytes(`${from}/${i}`), entry)
     })
   }
-  for (const [i, path] of folders.entries())
-    if (exists(`${from}/folder${i}`))
-      await copyFolderAttributes(`${from}/folder${i}`, below(top, path)).catch(unlessForeign)
+  for (const each of folders) await setFolderAttributes(toBytes(below(top, each[0])), each[side])
   await copyAccess(join(root, name), root)
-  return [top, ...folders.map(path => below(top, path)), ...moved.map(path => dirname(below(top, path)))]
+  return [top, ...folders.map(([path]) => below(top, path)), ...moved.map(path => dirname(below(top, path)))]
 }
 
 async function moveEntry(from: Buffer, to: Buffer): Promise<void> {
@@ -281,10 +285,8 @@ async function moveEntry(from: Buffer, to: Buffer): Promise<void> {
   }
 }
 
-async function copyFolderAttributes(from: string, to: string): Promise<void> {
-  const stats = lstatSync(toBytes(from))
-  await copyAttributes(toBytes(from), stats, toBytes(to))
-  await noLinks.on(toBytes(to), folder => chmod(folder, stats.mode & 0o7777))
+function attributesOf(root: string, { path, stats }: Entry): FolderAttributes {
+  return [stats.uid, stats.gid, stats.mode, [...extendedAttributesOf(toBytes(root + path))]]
 }
 
 /** Changes an entry, even if its folder is write-protected. */
@@ -330,6 +332,11 @@ function exists(path: string): boolean {
 
 function isFolder(entry: Entry | undefined): boolean {
   return entry?.mark[0] === 'd'
+}
+
+/** Estimates by how many bytes the folders grow. */
+function roomOf({ moved }: Differences): number {
+  return 32 * 1024 + 64 * moved.length
 }
 
 function workFolderOf(directory: string): string {

@@ -1,6 +1,6 @@
 // Snapshots that share files. Each test compares all states with listings of the data at the time when each state was left.
 
-import { existsSync, statfsSync, statSync } from 'node:fs'
+import { existsSync, openSync, statfsSync, statSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -195,6 +195,35 @@ describe('a rollback', needs('root', 'e2fsprogs', 'loop devices'), () => {
     await disk.free()
     await states.checkAll()
   })
+})
+
+it('a rollback of many modes needs only the reserve', needs('root', 'e2fsprogs', 'loop devices'), async () => {
+  const states = await States.create((await mount(16)).path, `${start}; mkdir $(seq 200)`)
+  states.run('chmod 750 $(seq 200); sync -f .; cat /dev/zero > ../ballast 2>&- || :')
+  await folder.prepareReturn(states.state, 's2', signal)
+  states.note()
+  await states.enter('s2')
+})
+
+it('a failed migration that has filled another folder does not block the rollback', needs('root'), async () => {
+  const path = temporary(tmpdir())
+  const disk = await mountSmallDisk(path, 8)
+  onTestFinished(() => disk.unmount())
+  const all = [await States.create(temporary(path), 'seq 100000 > large'), await States.create(temporary(path))]
+  all[0]!.run('rm large')
+  all[1]!.run('cat /dev/zero > converted 2>&- || :')
+  await folder.occupyAll(all.map(each => () => each.enter('s2')))
+})
+
+it('no snapshot shares a file that another process had open before a rollback', needs('Linux'), async () => {
+  const states = await States.create(temporary(tmpdir()), ':')
+  const file = openSync(join(dataFolderOf(states.state), 'log'), 'a')
+  await states.release()
+  states.note()
+  await states.enter('s3')
+  await states.release()
+  writeSync(file, 'late')
+  await states.enter('s3')
 })
 
 describe('a snapshot needs no room', needs('root', 'e2fsprogs', 'loop devices'), () => {
