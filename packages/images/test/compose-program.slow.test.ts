@@ -209,9 +209,7 @@ describe('a compose file', needs('docker-compose'), () => {
       '/up': { volume: 'uploads' },
       '/shown': { volume: 'uploads', readOnly: true }
     })
-    expect(notes).toMatch(
-      /PUBLISHED: conf\/, app.ini, values\.\nWrites to .*: app.ini\.\n.*EMPTY.*uploads \(\/up of web\)/
-    )
+    expect(notes).toMatch(/PUBLISHED: conf\/, app.ini, values\.\nWrites to .*: app.ini\.\n.*EMPTY.*uploads/s)
     expect(privatePaths).toEqual(['conf/.env.local', 'conf/db.env', 'values'])
   })
 
@@ -281,11 +279,7 @@ describe('a compose file', needs('docker-compose'), () => {
       first.program
     )
     expect(program).toMatchObject({ name: 'web', endpoints: { port: { port: 8080 }, port_80: { process: 'admin' } } })
-    for (const text of [
-      'service old is gone',
-      'endpoint port_9000 is gone',
-      '/files of web no longer has the volume files'
-    ])
+    for (const text of ['processes are gone: old', 'callers will fail: port_9000', 'stays at the peers: files'])
       expect(notes).toContain(text)
   })
 

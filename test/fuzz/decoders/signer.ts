@@ -115,7 +115,6 @@ const trustReaders = [
   'readTargets',
   'readSnapshot',
   'readTimestamp',
-  'readMetaEntry',
   'readAdmission',
   'readDelegatedValues',
   'parseValue',
