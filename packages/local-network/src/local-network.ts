@@ -40,6 +40,19 @@ export interface PublishInit {
   readonly from?: Readonly<Record<number, string>>
 }
 
+const upgradeOptions = [
+  'title',
+  'schedule',
+  'deadline',
+  'probation',
+  'stable',
+  'back',
+  'health',
+  'retireAfter',
+  'retireBy',
+  'supersedes'
+] as const
+
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
   const directory = init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-')))
   const { durability = 'os', adopt, copy, classes } = init
@@ -96,9 +109,14 @@ export class LocalNetwork {
 
   /** Publishes a token and returns its secret. @param words further options of `instar service token create` */
   async createToken(name: string, ...words: readonly string[]): Promise<string> {
-    const given = toOptions({ out: join(this.directory, 'token.json'), yes: true, json: true })
-    const options = [...this.#dataAndKeys(this.#running()), ...given, ...words]
-    return secretIn(await instar(['service', 'token', 'create', name, ...options]))
+    const options = [
+      ...this.#dataAndKeys(this.#running()),
+      '--out',
+      join(this.directory, 'token.json'),
+      '--yes',
+      '--json'
+    ]
+    return secretIn(await instar(['service', 'token', 'create', name, ...options, ...words]))
   }
 
   /** Creates a ticket without any secret. A peer that joins with it is not admitted. */
@@ -111,7 +129,8 @@ export class LocalNetwork {
     // A peer that has just joined may not have received the network's versions yet.
     await via.until('knows a version', ({ running }) => running.chainId !== '')
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
-    const { modules, from = {}, ...given } = upgrade
+    const { modules, from = {} } = upgrade
+    const given = Object.fromEntries(upgradeOptions.map(name => [name, upgrade[name]]))
     const places = { data: via.dataDirectory, out: folder, from: Object.entries(from).map(each => each.join('=')) }
     await instar(['upgrade', 'build', ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
     const proposal = join(folder, 'proposal.json')
