@@ -5,6 +5,7 @@ import { createInterface } from 'node:readline'
 import { PassThrough, type Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { InstarError, maybeParseJson } from '@instar/core'
+import { withoutErrorMarks } from '@instar/sandbox'
 import * as z from 'zod'
 import type { PeerControl } from './peer-control.js'
 
@@ -48,9 +49,10 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
   // While unread input blocks the connection, only a write shows that the caller has left.
   const beat = setInterval(() => answer.writableLength > 0 || answer.write('{}\n'), 1000)
   void exited.then(() => clearInterval(beat))
+  const clean = (chunk: Buffer): Buffer => (request.terminal ? withoutErrorMarks(chunk) : chunk)
   const outputs = (['stdout', 'stderr'] as const).map(async name => {
     for await (const chunk of (streams[name] ?? []) as AsyncIterable<Buffer>)
-      if (!answer.write(`${JSON.stringify({ [name]: chunk.toString('base64') })}\n`))
+      if (!answer.write(`${JSON.stringify({ [name]: clean(chunk).toString('base64') })}\n`))
         await once(answer, 'drain', { signal })
   })
   void Promise.allSettled(outputs).then(async () => answer.end(`${JSON.stringify(await exited)}\n`))
