@@ -7,7 +7,7 @@ import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'nod
 import { basename, dirname, join, resolve } from 'node:path'
 import { InstarError, processesOf, type ProcessPlan, type Program, type ProgramPlan } from '@instar/core'
 import { isInside, realPathOf } from '@instar/disk'
-import { resolveInRoot } from '@instar/sandbox'
+import { resolveInRoot, type Launcher } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** A path of the machine that the operator shows to a program. */
@@ -86,11 +86,17 @@ function stepsTo(path: string): string[] {
   return [...stepsTo(dirname(path)), step, ...further]
 }
 
-/** @throws InstarError BadInput if a mount would put a file over a folder of an image, or a folder over a file */
+/** @throws InstarError BadInput if a mount lacks the sandbox, or would put a file over a folder of an image, or a folder over a file */
 export async function assertMountsFit(
-  { program, folderOf }: { readonly program: ProgramPlan; readonly folderOf: (bundle: string) => Promise<string> },
+  {
+    program,
+    folderOf,
+    launcher
+  }: { program: ProgramPlan; folderOf: (bundle: string) => Promise<string>; launcher: Pick<Launcher, 'sandbox'> },
   values: ConfigValues
 ): Promise<void> {
+  const [first] = launcher.sandbox === undefined ? ownMountsOf(values) : []
+  if (first) throw new InstarError('BadInput', `${first.name} needs the sandbox, which this peer lacks: leave it out.`)
   for (const process of processesOf(program).filter(each => each.image))
     for (const { name, from, to } of ownMountsOf(values, process.name)) {
       const root = await folderOf(process.bundle)
