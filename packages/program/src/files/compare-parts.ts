@@ -8,8 +8,8 @@ export interface Comparison {
   readonly source: number
   readonly target: number
   readonly size: number
-  /** A difference makes the loop write a whole block of this size. */
-  readonly blockBytes: number
+  /** Whether the target has only zeros, which need no reading. */
+  readonly isEmpty: boolean
   /** Whether to make synchronous calls. */
   readonly isUrgent: boolean
   /** One number in shared memory: how many parts have been begun. */
@@ -40,21 +40,22 @@ const patient: Access = {
  * @param between runs between two parts, and learns whether the last one has changed
  */
 export async function compareParts(
-  { source, target, size, blockBytes, isUrgent, begun }: Comparison,
+  { source, target, size, isEmpty, isUrgent, begun }: Comparison,
   between?: (isWritten: boolean) => Promise<void>
 ): Promise<boolean> {
   const { chunkBytes, read, write } = isUrgent ? urgent : patient
-  const [wanted, present] = [
-    Buffer.allocUnsafe(Math.min(size, chunkBytes)),
-    Buffer.allocUnsafe(Math.min(size, chunkBytes))
-  ]
+  const [wanted, present] = [Buffer.allocUnsafe(Math.min(size, chunkBytes)), Buffer.alloc(Math.min(size, chunkBytes))]
+  // A difference makes the loop write a whole block. Small holes would fragment a new file.
+  const blockBytes = isEmpty ? 64 * 1024 : 4096
   let writes = 0
   for (;;) {
     let at = Atomics.add(begun, 0, 1) * partBytes
     const [end, writesBefore] = [Math.min(size, at + partBytes), writes]
     while (at < end) {
       const length = Math.min(chunkBytes, end - at)
-      const reads = [read(source, wanted, 0, length, at), read(target, present, 0, length, at)].map(async each => each)
+      const reads = [read(source, wanted, 0, length, at), isEmpty ? length : read(target, present, 0, length, at)].map(
+        async each => each
+      )
       // Both files must stay open until both reads have ended.
       await Promise.allSettled(reads)
       const count = Math.min(...(await Promise.all(reads)))

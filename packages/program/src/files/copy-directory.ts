@@ -27,6 +27,8 @@ export interface DirectoryCopyInit {
   readonly isSuspended?: boolean
   /** Makes a round fail with DiskFull before it takes the room that the running service needs. */
   readonly leavesRoom?: boolean
+  /** Flushes the disk while a long round runs. One large sync at its end would stall the writes of the service. */
+  readonly flushesEarly?: boolean
   /** For a snapshot: the earlier one with which it shares unchanged files. */
   readonly base?: SnapshotBase | undefined
   /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
@@ -50,6 +52,7 @@ const briefMs = 10
 const filesAtOnce = 8
 const linksAtOnce = 32
 const singleSyncsMax = 2000
+const flushEveryMs = 200
 /** Frees the helper's memory of a copy. After a failure, the helper has ended, and has none. */
 const unused = new FinalizationRegistry(id => void fileHelper?.call('forgetCopy', id).catch(() => undefined))
 
@@ -58,6 +61,8 @@ export class DirectoryCopy {
   /** The fingerprints of the copied files, by their paths. */
   readonly fingerprints = new Map<string, number>()
   #bytes = 0
+  /** If a round has written nothing, the next one cannot be shorter. */
+  #writes = 0
   #init: DirectoryCopyInit
   /** The mark that each copied path had before it was read. */
   readonly #marks = new Map<string, string>()
@@ -71,6 +76,9 @@ export class DirectoryCopy {
   readonly #helper = fileHelper
   #idInHelper: string | undefined
   #locked: readonly Entry[] = []
+  /** Whether all early flushes have succeeded. Linux reports a failure only to one of them. */
+  #flushed = Promise.resolve(true)
+  #flushAtMs = Infinity
   #isLast = false
 
   constructor(init: DirectoryCopyInit) {
@@ -92,9 +100,8 @@ export class DirectoryCopy {
     if (this.#helper) return this.#continueIn(this.#helper, 'catchUp')
     const rounds = this.#init.isLive === true && this.#init.isSuspended !== true ? roundsMax : 1
     for (let round = 1, beforeMs = Infinity; ; round++) {
-      const { changedCount, ...done } = await this.#round()
-      if (round === rounds || changedCount === 0 || done.lastRoundMs < briefMs || done.lastRoundMs > 0.7 * beforeMs)
-        return done
+      const { isQuiet, ...done } = await this.#round()
+      if (round === rounds || isQuiet || done.lastRoundMs < briefMs || done.lastRoundMs > 0.7 * beforeMs) return done
       beforeMs = done.lastRoundMs
     }
   }
@@ -115,7 +122,7 @@ export class DirectoryCopy {
   }
 
   async #round() {
-    const begun = performance.now()
+    const [begun, writesBefore] = [performance.now(), this.#writes]
     const found = await this.#scan.next(this.#isLast)
     await this.#setLockedModes(0o700)
     const gone: string[] = []
@@ -132,15 +139,20 @@ export class DirectoryCopy {
     const { small = [], large = [] } = Object.groupBy(copied, each =>
       each.stats.size > chunkBytes ? 'large' : 'small'
     )
+    const { flushesEarly, isSuspended } = this.#init
+    if (flushesEarly && !isSuspended && !this.#isLast) this.#flushAtMs = performance.now() + flushEveryMs
     await this.#each(large, 1, update)
     await this.#each(small, filesAtOnce, update)
+    await this.#flushed
+    this.#flushAtMs = Infinity
     await this.#each(hardLinks, filesAtOnce, entry => this.#link(entry))
     this.#locked = this.#isLast || this.#init.isSuspended === true ? locked : []
     await this.#setLockedModes(0)
+    const isQuiet = this.#writes === writesBefore && (this.#init.isDurable !== true || this.#unsynced.size === 0)
     if (this.#init.isDurable === true) await this.#sync()
     this.#bytes = size.bytes
     await this.#rest()
-    return { ...size, changedCount: changed.length, lastRoundMs: performance.now() - begun }
+    return { ...size, isQuiet, lastRoundMs: performance.now() - begun }
   }
 
   async #setLockedModes(added: number): Promise<void> {
@@ -156,7 +168,8 @@ export class DirectoryCopy {
   async #sync(): Promise<void> {
     const paths = [...this.#unsynced].filter(path => path === '/' || /^[df]/.test(this.#marks.get(path) ?? ''))
     // Callers must not wait for the writes of other programs.
-    if (this.#isLast || paths.length <= singleSyncsMax || !(await maybeSyncFileSystem(this.#init.to)))
+    const isWhole = !this.#isLast && paths.length > singleSyncsMax && (await this.#flushed)
+    if (!isWhole || !(await maybeSyncFileSystem(this.#init.to)))
       await this.#each(paths, filesAtOnce, path => noLinks.sync(this.#target(path)))
     this.#unsynced.clear()
   }
@@ -200,6 +213,7 @@ export class DirectoryCopy {
     // Two files of the data must not become one.
     if (isNew ? this.#sharedInodes.has(kept.ino) : this.#shared.get(path) !== kept.ino) return false
     if (isNew) linkSync(existing, target)
+    if (isNew) this.#writes++
     this.#shared.set(path, kept.ino)
     this.#sharedInodes.add(kept.ino)
     this.#note(entry, fingerprint)
@@ -276,6 +290,7 @@ export class DirectoryCopy {
     }
     if (!isWhiteout(stats)) await copyAttributes(this.#source(path), stats, target)
     this.#note(entry)
+    if (isWritten) this.#writes++
     if (isWritten && (stats.isFile() || stats.isDirectory())) this.#unsynced.add(path)
     // A small file is overwritten in place, so its directory does not change.
     if (isWritten && (!stats.isFile() || stats.size > chunkBytes)) this.#unsynced.add(dirname(path))
@@ -321,8 +336,16 @@ export class DirectoryCopy {
   async #rest(): Promise<void> {
     const { signal, onProgress } = this.#init
     onProgress?.(this.#bytes)
+    if (performance.now() > this.#flushAtMs) this.#flushed = this.#flushDisk(this.#flushed)
     await nextTurn()
     signal.throwIfAborted()
+  }
+
+  async #flushDisk(earlier: Promise<boolean>): Promise<boolean> {
+    this.#flushAtMs = Infinity
+    const isFlushed = await maybeSyncFileSystem(this.#init.to)
+    this.#flushAtMs = performance.now() + flushEveryMs
+    return isFlushed && earlier
   }
 
   #source(path: string): Buffer {

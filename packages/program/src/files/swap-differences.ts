@@ -8,10 +8,11 @@
 // Steps 2 and 3 are phases of the occupant, and can be repeated after a crash. Paths are strings with one character per byte here.
 
 import { randomBytes } from 'node:crypto'
-import { existsSync, linkSync, lstatSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { closeSync, existsSync, fsync, linkSync, lstatSync, openSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { chmod } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { errorCodeOf, invariant } from '@instar/core'
 import { noLinks, syncTree } from '@instar/disk'
 import pLimit from 'p-limit'
@@ -239,8 +240,9 @@ async function gather(root: string, name: string, { moved }: Differences): Promi
   const [top, into] = [fromText(root), fromText(join(root, name))]
   await noLinks.makeFolder(join(root, name))
   await copyAccess(root, join(root, name))
+  const done = new Set(noLinks.list(toBytes(into)))
   for (const [i, path] of moved.entries())
-    if (exists(below(top, path)) && !exists(`${into}/${i}`))
+    if (!done.has(`${i}`) && exists(below(top, path)))
       await inOpenFolder(below(top, path), entry => moveEntry(entry, toBytes(`${into}/${i}`)))
   return [top, into]
 }
@@ -263,8 +265,9 @@ async function cross(from: string, to: string, signal: AbortSignal): Promise<voi
 async function place(root: string, name: string, { moved, folders }: Differences, side: 1 | 2): Promise<string[]> {
   const [top, from] = [fromText(root), fromText(join(root, name))]
   if (!exists(from)) return []
+  const waiting = new Set(noLinks.list(toBytes(from)))
   for (const [i, path] of moved.map(each => below(top, each)).entries()) {
-    if (!exists(`${from}/${i}`)) continue
+    if (!waiting.has(`${i}`)) continue
     await inOpenFolder(path, async entry => {
       if (exists(path)) await moveEntry(entry, toBytes(`${path}.stray-${randomBytes(4).toString('hex')}`))
       await moveEntry(toBytes(`${from}/${i}`), entry)
@@ -313,7 +316,12 @@ function namesByInode(entries: Entries): Map<number, Entry[]> {
 }
 
 async function syncAll(paths: ReadonlyArray<string | Buffer>): Promise<void> {
-  await pLimit(16).map(paths, path => noLinks.sync(path))
+  // With hundreds of folders, the three steps of `noLinks.sync` in other threads take longer than the disk.
+  const sync = (pinned: Buffer): Promise<void> => {
+    const file = openSync(pinned, 'r')
+    return promisify(fsync)(file).finally(() => closeSync(file))
+  }
+  await pLimit(16).map(paths, path => noLinks.on(path, sync))
 }
 
 /** The next comparison notices an entry that the running service has just replaced. */

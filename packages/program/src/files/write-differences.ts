@@ -40,9 +40,7 @@ export async function writeDifferences(init: Differences): Promise<boolean> {
     const [{ size, isUrgent }, [source = 0, target = 0]] = [init, files]
     const sizeBefore = fstatSync(target).size
     if (sizeBefore !== size) await truncate(init.target, size)
-    // Small holes would fragment a new file.
-    const blockBytes = sizeBefore === 0 ? 64 * 1024 : 4096
-    return (await compare(init, { source, target, size, blockBytes, isUrgent })) || sizeBefore !== size
+    return (await compare(init, { source, target, size, isEmpty: sizeBefore === 0, isUrgent })) || sizeBefore !== size
   } finally {
     for (const file of files) closeSync(file)
   }
