@@ -33,7 +33,6 @@ export function resizeTerminal(root: number, { columns, rows }: TerminalSize): v
 
 /** If a command ends before crun has read its terminal, crun prints the rest as errors of 255 bytes. This removes their colour and time. */
 export function withoutErrorMarks(output: Buffer): Buffer {
-  // oxlint-disable-next-line no-control-regex -- the marks are escape sequences
   const marked = /\x1b\[1;31m[\d-]{10}T[\d:.]{15}Z: ([^]{1,510}?)\x1b\[0m\r?\n/g
   const unmark = (all: string, text: string): string => (text.length >= 255 || text.endsWith('\n') ? text : all)
   return Buffer.from(output.toString('latin1').replace(marked, unmark), 'latin1')

@@ -110,7 +110,7 @@ const classUpgradeSchema = z.strictObject({
    */
   future: z.enum(simulationModels).optional(),
   past: z.enum(simulationModels).optional(),
-  /** How the new state is created; see {@link transformKinds}. */
+  /** How the new state is created; see `transformKinds`. */
   transform: z.enum(transformKinds),
   /**
    * Only Instar 0.3.0 writes this: the versions of other channels whose migrations run, in order. The list ends with this version if it has

@@ -158,7 +158,7 @@ export interface ReverseStep extends Omit<UpgradeStep, 'transform'> {
   readonly from: number
 }
 
-/** One of {@link transformKinds}. */
+/** One of `transformKinds`. */
 export type TransformKind = (typeof transformKinds)[number]
 
 /** One of {@link stateKinds}. */
