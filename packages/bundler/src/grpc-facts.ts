@@ -1,7 +1,7 @@
 // Compares the descriptors of gRPC methods. The usual tool for that, `buf breaking`, is a native program that an install script fetches.
 //
-// A change is compatible only if it adds fields or values, or removes one and reserves its number. Protobuf itself tolerates more, but a
-// caller would then read a default value, or cents in place of dollars, without any error.
+// A change is compatible only if it adds fields or values of an open enum, or removes one and reserves its number. Protobuf itself
+// tolerates more, but a caller would then read a default value, or cents in place of dollars, without any error.
 
 import type { GrpcDefinition, ProtoField, ProtoType } from '@instar/simulator-runtime'
 
@@ -57,9 +57,10 @@ export function changeOfMethod(
     // The callers of a still older version would send or read the former field under that number.
     const reused = next.fields.find(each => isReserved(each, old))
     if (reused !== undefined) return `the ${noun} ${newName}.${reused.name} has the reserved number ${reused.number}`
-    const added = next.fields.find(
-      each => (counted === 'all' || each.form === 'required') && successorOf(each, old) === undefined
-    )
+    const news = next.fields.filter(each => successorOf(each, old) === undefined)
+    if (old.isClosed === true && news[0] !== undefined)
+      return `the value ${newName}.${news[0].name} is new, and old programs drop it because the enum is closed`
+    const added = news.find(each => counted === 'all' || each.form === 'required')
     if (added !== undefined)
       return `the ${added.form === 'required' ? 'required ' : ''}${noun} ${newName}.${added.name} is new`
   }
@@ -78,5 +79,8 @@ function changeOfField(old: ProtoField, now: ProtoField, isNested: boolean): str
   if (old.number !== now.number) return `has changed its number from ${old.number} to ${now.number}`
   if (old.type !== now.type && !isNested) return `has changed its type from ${old.type} to ${now.type}`
   if (old.form !== now.form) return `was ${old.form ?? 'a plain field'} and is ${now.form ?? 'a plain field'}`
+  for (const part of ['encoding', 'default'] as const)
+    if (old[part] !== undefined && now[part] !== undefined && old[part] !== now[part])
+      return `has changed its ${part} from ${old[part]} to ${now[part]}`
   return old.name === now.name ? undefined : `was renamed to ${now.name}`
 }

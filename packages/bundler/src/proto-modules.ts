@@ -57,7 +57,7 @@ function replace(path: string, text: string): void {
 }
 
 /** An import is looked up in the folder of the importing file, in each folder above it, and among the files that the library brings. */
-function loadProto(path: string, admit: (path: string) => string): Protobuf.Root {
+export function loadProto(path: string, admit: (path: string) => string): Protobuf.Root {
   const root = new (library().Root)()
   const ownFiles = dirname(require_().resolve('protobufjs/package.json'))
   const missing = new Set<string>()
@@ -70,11 +70,37 @@ function loadProto(path: string, admit: (path: string) => string): Protobuf.Root
     return found === undefined ? null : admit(found)
   }
   try {
-    return root.loadSync(path, { keepCase: true })
+    qualifyNames(root.loadSync(path, { keepCase: true }))
+    return library().Root.fromJSON(root.toJSON())
   } catch (cause) {
     const hint = missing.size === 0 ? '' : `. Put ${[...missing].join(', ')} into its folder, or into a folder above it`
     throw new Error(`${messageOf(cause)}${hint}`, { cause })
   }
+}
+
+/** Replaces each name of a type by its full name. The library also searches below a scope, and can so find another type than protoc. */
+function qualifyNames(scope: Protobuf.Namespace): void {
+  const { Field, Namespace, Service, Type } = library()
+  for (const method of scope instanceof Service ? scope.methodsArray : [])
+    for (const side of ['requestType', 'responseType'] as const) method[side] = fullNameOf(method[side], scope)
+  for (const each of [...scope.nestedArray, ...(scope instanceof Type ? scope.fieldsArray : [])]) {
+    if (each instanceof Namespace) qualifyNames(each)
+    if (!(each instanceof Field)) continue
+    if (each.resolvedType !== null) each.type = fullNameOf(each.type, scope)
+    if (each.extend !== undefined) each.extend = fullNameOf(each.extend, scope)
+    // JSON has no infinity.
+    const given: unknown = each.getOption('default')
+    if (typeof given === 'number' && !Number.isFinite(given)) each.setOption('default', `${given}`)
+  }
+}
+
+/** Searches from the innermost scope outwards. A name that protoc would not find stays as it is. */
+function fullNameOf(name: string, scope: Protobuf.Namespace | null): string {
+  if (scope === null) return name
+  let found: Protobuf.ReflectionObject | undefined = scope
+  for (const part of name.split('.')) found = (found as Protobuf.Namespace | undefined)?.nested?.[part]
+  const { Enum, Type } = library()
+  return found instanceof Type || found instanceof Enum ? found.fullName : fullNameOf(name, scope.parent)
 }
 
 type Declared = Protobuf.Type | Protobuf.Enum

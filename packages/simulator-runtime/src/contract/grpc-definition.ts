@@ -6,12 +6,18 @@ export interface ProtoField {
   readonly type: string
   /** Such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
   readonly form?: string
+  /** How a nested message is framed. The bundles of Instar 0.3.0 lack this field and the next one. */
+  readonly encoding?: string
+  /** What a program reads if the field is not set. For an enum, that is a number. */
+  readonly default?: string
 }
 
 /** A message or an enum, as the build compares it. The values of an enum are fields without a type. */
 export interface ProtoType {
   readonly kind: 'message' | 'enum'
   readonly fields: readonly ProtoField[]
+  /** Whether programs drop a number that this enum lacks. */
+  readonly isClosed?: boolean
   /** The ranges of reserved numbers, including both ends. */
   readonly reserved: ReadonlyArray<readonly number[]>
 }

@@ -16,9 +16,24 @@ export type { GrpcMethod } from './grpc.js'
  */
 export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record<keyof Methods, string>>): Methods {
   const root = protobuf.Root.fromJSON(JSON.parse(descriptors) as protobuf.INamespace)
+  openEnums(root)
   return Object.fromEntries(
     Object.entries<string>(paths).map(([name, path]) => [name, toMethod(root, path)])
   ) as Methods
+}
+
+/** The enums whose programs drop a number that they do not know. In proto2, that is all of them. */
+const closedEnums = new WeakSet<object>()
+
+/** Makes the library keep such a number, so that a translator sees it. The library has no public setting for that. */
+function openEnums({ nestedArray }: protobuf.Namespace): void {
+  for (const each of nestedArray) {
+    if (each instanceof protobuf.Namespace) openEnums(each)
+    const features = Reflect.get(each, '_features') as { readonly enum_type?: string }
+    if (!(each instanceof protobuf.Enum) || features.enum_type !== 'CLOSED') continue
+    closedEnums.add(each)
+    Reflect.set(each, '_features', { ...features, enum_type: 'OPEN' })
+  }
 }
 
 function toMethod(root: protobuf.Root, path: string): Method {
@@ -137,7 +152,7 @@ function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> 
       ? Object.entries(type.values).map(([name, number]) => ({ name, number, type: '' }))
       : type.fieldsArray.map(toField)
     fields.sort((a, b) => a.number - b.number)
-    types[nameOf(type)] = { kind: isEnum ? 'enum' : 'message', fields, reserved }
+    types[nameOf(type)] = { kind: isEnum ? 'enum' : 'message', fields, reserved, isClosed: closedEnums.has(type) }
     if (!isEnum) for (const { resolvedType } of type.fieldsArray) if (resolvedType !== null) used.add(resolvedType)
   }
   return types
@@ -146,7 +161,17 @@ function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> 
 function toField(field: protobuf.Field): ProtoField {
   const { name, id: number, resolvedType } = field
   const form = formOf(field)
-  return { name, number, type: resolvedType === null ? field.type : nameOf(resolvedType), ...(form && { form }) }
+  const type = resolvedType === null ? field.type : nameOf(resolvedType)
+  const encoding = field.delimited && !field.map ? 'DELIMITED' : 'LENGTH_PREFIXED'
+  return { name, number, type, encoding, default: defaultOf(field), ...(form && { form }) }
+}
+
+function defaultOf(field: protobuf.Field): string {
+  const { type, resolvedType, repeated, map } = field
+  if (repeated || map || resolvedType instanceof protobuf.Type) return ''
+  if (resolvedType !== null) return String(field.typeDefault)
+  if (type === 'string' || type === 'bytes') return JSON.stringify(field.getOption('default') ?? '')
+  return String(field.getOption('default') ?? (type === 'bool' ? false : 0))
 }
 
 function formOf(field: protobuf.Field): string | undefined {
