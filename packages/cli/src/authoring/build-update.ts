@@ -72,10 +72,22 @@ export async function buildUpdate(
       'BadInput',
       `All members run a later release than Instar ${release}, and no peer goes back: pack a release with a higher number.`
     )
-  return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints: [] }
+  const hints = archives.flatMap(each => nodeHints(log, status.node, each.node))
+  return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints }
 }
 
-type Archive = ProgramFiles & { readonly release: string; readonly platform: string }
+/** Names a change of Node that programs would get. @param from undefined at a peer of 0.3.0, which does not report its Node */
+export function nodeHints(log: NetworkView['log'], from: string | undefined, to: string): string[] {
+  // Members may still run any earlier version.
+  const users = log.flatMap(each => each.descriptor.classes).filter(each => JSON.stringify(each).includes('{node}'))
+  if (users.length === 0 || from === to) return []
+  const change = from === undefined ? `may change Node to ${to}` : `changes Node from ${from} to ${to}`
+  return [
+    `This update ${change}, and ${users.at(-1)?.newClass} uses {node}. Peers take no snapshot for that, and another SQLite can miss rows: try the program on a copy of its data first.`
+  ]
+}
+
+type Archive = ProgramFiles & { readonly release: string; readonly platform: string; readonly node: string }
 
 async function loadArchive(source: string): Promise<Archive> {
   const { readProgramFiles, withReleaseFolder } = await import('@instar/bundler')
@@ -85,10 +97,10 @@ async function loadArchive(source: string): Promise<Archive> {
     const [platform] = paths.flatMap(path => /^node_modules\/node-(\w+-\w+)\/bin\/node$/.exec(path)?.[1] ?? [])
     if (platform === undefined || !paths.includes('bin/instar'))
       throw new Error('it lacks its own Node or the file bin/instar')
-    const { version } = JSON.parse(await readFile(join(folder, 'packages/cli/package.json'), 'utf8')) as {
-      version: string
-    }
-    return { ...files, source, platform, release: version }
+    const versionOf = async (path: string) =>
+      (JSON.parse(await readFile(join(folder, path, 'package.json'), 'utf8')) as { version: string }).version
+    const [release, node] = [await versionOf('packages/cli'), await versionOf(`node_modules/node-${platform}`)]
+    return { ...files, source, platform, release, node }
   }).catch((cause: unknown) => {
     const message = `${source} is not an archive of Instar (${toClause(messageOf(cause))}): make one with npm run pack server.`
     throw new InstarError('BadInput', message, { cause })

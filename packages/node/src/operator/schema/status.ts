@@ -357,6 +357,7 @@ export const peerStatusSchema = z.object({
   labels,
   channel,
   instar: z.string().describe('The release of Instar that this peer runs.'),
+  node: z.string().optional().describe('The version of Node that this peer runs, and gives to programs as `{node}`.'),
   previousInstar: z.string().optional().describe('While an update is on trial: the release that may still return.'),
   ...updateFields,
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),

@@ -122,6 +122,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...channelField(state),
     ...defined({ channelWait: channelWaitOf(state) }),
     instar: config.instar,
+    node: process.versions.node,
     ...defined({ previousInstar: state.update.launch.trial?.previous }),
     ...(config.updates && { selfUpdate: true }),
     ...(effectivePolicy(state).ask && { asks: true }),
