@@ -10,7 +10,7 @@ import type { Installation } from './installation.js'
 import { createInstallations, currentArchive, lastRelease } from './last-release.js'
 import { createNewerAuthor } from './newer-author.js'
 import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
-import { keepWriting, notesProgram, tallyClass } from './services.js'
+import { keepWriting, notesImage, notesProgram, tallyClass } from './services.js'
 import { archiveOf, optedIn } from './updates.js'
 
 const timeout = 1_200_000
@@ -78,6 +78,49 @@ describe('the last release delivers this build', { timeout }, () => {
     await checkWrites()
     for (const line of dailyCommands) await last.run(a, ...line.split(' '))
     await expectNoBans(last, [a, b, c])
+  })
+
+  test.for([
+    ['a class', tallyClass, []],
+    ['a program with a migration', notesProgram, ['--migrate', 'mkdir {data}/migrated']],
+    ['an image', notesImage, []]
+  ] as const)('all peers of %s take the update, also one that was away', async ([, service, migration]) => {
+    const { home, last, current } = await createInstallations()
+    const [away, ports] = ['peer-4', [await freePort(), await freePort(), await freePort(), await freePort()]]
+    const options = ports.map(port => ['--http', `${port}`, ...runsPrograms, ...optedIn])
+    await service.create(last, a, options[0])
+    for (const [i, peer] of [b, c, away].entries()) await last.start(peer, await last.ticket(a), options[i + 1])
+    const [checkWrites, checkAway] = [keepWriting(service, ports.slice(0, 3)), keepWriting(service, ports.slice(3))]
+    const allReach = async (version: number, phase: string, release: string) => {
+      for (const peer of [a, b, c]) await last.reaches(peer, version, phase, release)
+      await checkWrites()
+    }
+    await checkAway()
+    await last.run(away, 'peer', 'stop')
+    await service.patch(last, a, 2, ...migration)
+    await allReach(2, 'committed', lastRelease)
+
+    const update = ['release', '--instar', await currentArchive(), '--schedule', 'eager', '--no-wait']
+    const plan = await current.sign(a, ...update, '--dry-run')
+    expect(plan.includes('may change Node')).toBe(service === notesProgram)
+    await last.sign(a, ...update, '--stable', '1h')
+    await allReach(3, 'trial', instarVersion)
+    await last.sign(a, 'halt', '3', '--wait', '0s')
+    await allReach(3, 'halted', lastRelease)
+    await last.sign(a, ...update, '--stable', '1s')
+    await allReach(4, 'committed', instarVersion)
+    await service.patch(current, a, 5)
+    await allReach(5, 'committed', instarVersion)
+
+    // The others have restarted on other ports.
+    await last.start(away, await last.ticket(a))
+    await last.reaches(away, 5, 'committed', instarVersion)
+    await checkAway()
+    expect(await readFile(join(home, away, 'log'), 'utf8')).not.toMatch(/"version":3,.*"trial"/)
+    expect(await readFile(join(home, away, 'log'), 'utf8')).toMatch(/"version":4,.*"trial"/)
+    // A second run of this migration would fail.
+    expect(existsSync(join(home, away, 'state/data/migrated'))).toBe(migration.length > 0)
+    await expectNoBans(last, [a, b, c, away])
   })
 
   test('the first release with steps asks which of them an earlier --migrate has run', async () => {

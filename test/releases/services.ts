@@ -1,8 +1,11 @@
-// A class and a program that any release of Instar can run, and callers that check each of their answers.
+// A class, a program and an image that any release of Instar can run, and callers that check each of their answers.
 
 import { randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect, onTestFinished, vi } from 'vitest'
+import { busybox, node, writeImage } from '../fixtures/images.js'
 import type { Installation } from './installation.js'
 import { atOnce, createNotes, notesFolder } from './notes.js'
 
@@ -31,6 +34,28 @@ export const notesProgram: Service = {
     by.sign(peer, 'release', await notesFolder(by, version), ...atOnce, '--no-wait', ...words),
   write: ['/notes', { text: 'milk' }],
   countIn: answer => (answer as { id: number }).id
+}
+
+export const notesImage: Service = {
+  ...notesProgram,
+  async create(by, peer, options) {
+    const program = ['--program', await writeNotesImage(by, 1), '--ready', '/healthz']
+    await by.run(peer, 'network', 'create', ...program, '--keys', 'keys', '--no-passphrase')
+    await by.start(peer, undefined, options)
+  },
+  patch: async (by, peer, version, ...words) =>
+    by.sign(peer, 'release', await writeNotesImage(by, version), ...atOnce, '--no-wait', ...words)
+}
+
+async function writeNotesImage(by: Installation, version: number): Promise<string> {
+  const folder = join(by.home, await notesFolder(by, version))
+  const code = readFileSync(join(folder, 'notes.mjs'), 'utf8').replace('127.0.0.1', '0.0.0.0')
+  const Cmd = ['/bin/node', '/notes.mjs', '/data/notes.db', '8080']
+  await writeImage(`${folder}.tar`, {
+    layers: [busybox(), node(), { 'notes.mjs': code }],
+    config: { Cmd, ExposedPorts: { '8080/tcp': {} }, Volumes: { '/data': {} } }
+  })
+  return `${folder}.tar`
 }
 
 /**
