@@ -72,6 +72,8 @@ function addRevoke(member: Command): void {
       }
       if (options.undo === true) {
         await changeAdmission(trusted => undone(named, admissionOf(trusted)), options, io)
+        if (named.peers.length > 0)
+          io.line('A ticket stays revoked. A peer that joined with one needs instar member admit.')
         return
       }
       const change = revoked(named, status, io)

@@ -174,7 +174,7 @@ function addPeerReset(peer: Command): void {
     .command('reset')
     .summary('reset a stopped peer to its initial state')
     .description(
-      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles, audit log, holds, and the rules "ask", "highest-version" and "keep-out". It forgets the other rules from "instar peer policy", public access, and an adopted folder, whose files stay where they are.'
+      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles, audit log, channel, holds, and the rules "ask", "highest-version" and "keep-out". It forgets the other rules from "instar peer policy", public access, and an adopted folder, whose files stay where they are.'
     )
     .confirms()
     .without('--timeout')

@@ -65,7 +65,7 @@ function addImport(network: Command): void {
     .argument('<source>', 'a file, or the folder or HTTP address of a mirror')
     .summary('read upgrades from a file or a mirror')
     .description(
-      'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again. It trusts the certificates of the system, and obeys HTTPS_PROXY, HTTP_PROXY and NO_PROXY.'
+      'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. You can interrupt the command and run it again. It trusts the certificates of the system, and obeys HTTPS_PROXY, HTTP_PROXY and NO_PROXY.'
     )
     .option('--no-bundles', 'leave out the code')
     .without('--timeout')

@@ -51,9 +51,8 @@ export function defineProgram<C extends Contract>(
 }
 
 /**
- * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command changes `{data}`, which is a
- * copy of the data directory, and exits with 0. It must change nothing else, because the peer also runs it in rehearsals (dry runs of the
- * upgrade).
+ * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command changes `{data}`, and exits
+ * with 0. It must change nothing else, because the peer also runs it in rehearsals (dry runs of the upgrade).
  */
 export function migrate(command: readonly string[]): Migration {
   const refuse = (): never => {
