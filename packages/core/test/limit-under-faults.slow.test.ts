@@ -119,6 +119,10 @@ it(
   }
 )
 
+it('restarts with an order for a version that has not arrived', () => {
+  expect(() => runStorm(900_576_605)).not.toThrow()
+})
+
 it.for(
   Object.entries<Mistake>({
     'a member that was last seen up counts as a grant': ({ state }, fact) => {

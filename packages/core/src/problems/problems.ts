@@ -62,7 +62,7 @@ export function announcedProblems(announced: Omit<Announcement['versions'][numbe
 
 /** Whether this peer cannot go on to a version for a reason of its own. The peer announces this, so that others do not wait for it. */
 export function isBlockedHere(state: PeerState, version: number, now: Now): boolean {
-  if (version <= state.running) return false
+  if (version <= state.running || version > state.log.length) return false
   if ((refusedVersion(state)?.version ?? Infinity) <= version) return true
   return [...state.versions.values()].some(each => {
     if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
@@ -120,8 +120,8 @@ function waitsOf(state: PeerState, progress: VersionProgress, now: Now): Found[]
   const { version, phase, isUpdate } = progress
   if (phase === 'trial') return isUpdate ? [] : [networkWait(state, progress, now), trialWait(state, progress, now)]
   if (!isAhead(state, progress) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase)) return []
-  // No remedy for a wait would let a halted version go on.
-  if (state.halted.has(version)) return []
+  // No remedy for a wait would let a halted version go on. The journal can hold an order for a version that the log lacks.
+  if (state.halted.has(version) || version > state.log.length) return []
   const machine = isUpdate ? updateWait(state, progress, now) : machineWait(state, progress, now)
   if (isUpdate ? phase !== 'waiting' : version !== nextVersion(state)) return [machine]
   // A crash loop needs no person here, because the peer then upgrades without a running host.
