@@ -18,7 +18,7 @@ export function packServer(destination, tarOptions = ['--gzip']) {
     )
   const paths = [
     ...['bin', 'LICENSE-APACHE', 'LICENSE-MIT', 'README.md', 'CHANGELOG.md', 'docs'],
-    ...['node_modules/.bin/node', `${node}/bin`, `${node}/LICENSE`],
+    ...['node_modules/.bin/node', `${node}/bin`, `${node}/LICENSE`, `${node}/package.json`],
     ...installedPackages().flatMap(filesOf)
   ]
   const name = `instar-${manifestOf('.').version}-${platform}.tgz`

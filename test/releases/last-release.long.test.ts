@@ -102,7 +102,7 @@ describe('the last release delivers this build', { timeout }, () => {
 
     const update = ['release', '--instar', await currentArchive(), '--schedule', 'eager', '--no-wait']
     const plan = await current.sign(a, ...update, '--dry-run')
-    expect(plan.includes('may change Node')).toBe(service === notesProgram)
+    expect(plan.includes(`may change Node to ${process.versions.node}`)).toBe(service === notesProgram)
     await last.sign(a, ...update, '--stable', '1h')
     await allReach(3, 'trial', instarVersion)
     await last.sign(a, 'halt', '3', '--wait', '0s')

@@ -99,8 +99,9 @@ async function loadArchive(source: string): Promise<Archive> {
       throw new Error('it lacks its own Node or the file bin/instar')
     const versionOf = async (path: string) =>
       (JSON.parse(await readFile(join(folder, path, 'package.json'), 'utf8')) as { version: string }).version
-    const [release, node] = [await versionOf('packages/cli'), await versionOf(`node_modules/node-${platform}`)]
-    return { ...files, source, platform, release, node }
+    // The archives of 0.3.0 do not name their Node.
+    const node = await versionOf(`node_modules/node-${platform}`).catch(() => 'an unknown version')
+    return { ...files, source, platform, release: await versionOf('packages/cli'), node }
   }).catch((cause: unknown) => {
     const message = `${source} is not an archive of Instar (${toClause(messageOf(cause))}): make one with npm run pack server.`
     throw new InstarError('BadInput', message, { cause })
