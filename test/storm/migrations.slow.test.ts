@@ -220,3 +220,16 @@ describe('a transform', () => {
     expect(author.refusals[0]?.message).toContain('would leave that out at peers with version 2')
   })
 })
+
+it('ends an inconclusive trial with a later release, if the peer skips the repair between them', async () => {
+  const bad = { flawAt: 1, migrates: true, schedule: 'eager' } as const
+  const { world, author, first, take, running } = await after(
+    ['stable', 'stable', 'stable', 'stable', 'stable'],
+    [{ does: 'return', thenMs: 60_000 }, release({ ...bad, flaw: 'refusals' })]
+  )
+  await author.release(first, { ...bad, flaw: 'start' }, { supersedes: 2 })
+  await take(release({ schedule: 'eager' }), { does: 'resume', back: 1, thenMs: 1_800_000 })
+  expect(world.log.map(each => each.descriptor.supersedes)).toEqual([[], [], [2], []])
+  expect(world.peers[1]!.state.versions.get(3)?.skippedFor).toBe(4)
+  expect(running()).toEqual([4, 4, 4, 4, 4])
+})

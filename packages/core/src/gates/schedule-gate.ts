@@ -21,7 +21,7 @@ import { restartLoopOf } from '../health/crashes.js'
 import { hasLasted } from '../state/program-check.js'
 import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
-import { isOfOtherChannel } from '../state/upgrade-path.js'
+import { isOfOtherChannel, repairedBy } from '../state/upgrade-path.js'
 import { traitsOf } from '../traits.js'
 
 /**
@@ -166,9 +166,8 @@ function mayWaitForWork(state: Readonly<PeerState>, progress: VersionProgress, n
  * repair, and so no reason to interrupt work.
  */
 export function isRepairHere(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
-  const { log, running, versions } = state
-  const { supersedes } = entryOf(log, version).descriptor
-  return supersedes.some(
+  const { running, versions } = state
+  return repairedBy(state, version).some(
     each => (each <= running && !isOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
   )
 }

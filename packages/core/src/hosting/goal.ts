@@ -37,7 +37,7 @@ import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
 import { includedMigrations } from '../version-log/channels.js'
 import { followsSkip } from '../state/skips.js'
-import { isSkippedHere } from '../state/upgrade-path.js'
+import { isSkippedHere, repairedBy } from '../state/upgrade-path.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
@@ -265,7 +265,7 @@ export function isPatchOfBadCode(state: PeerState, version: number): boolean {
   const upgrade = lineage && upgradeAt(log, lineage, version)
   if (lineage === undefined || upgrade === undefined || !isOnSameState(upgrade)) return false
   const { codeVersion } = classAt(log, lineage, rollbackTargetOf(state, version))
-  return entryOf(log, version).descriptor.supersedes.includes(codeVersion)
+  return repairedBy(state, version).includes(codeVersion)
 }
 
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {

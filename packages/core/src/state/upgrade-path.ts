@@ -1,7 +1,7 @@
 // Says which versions are on this peer's upgrade path (§4). The peer skips all others: those that are superseded, and those of other channels.
 import { stableChannel } from '../descriptor/channel-name.js'
 import { belongsTo, hasNoPath, channelOf } from '../version-log/channels.js'
-import { hasChannels, newestOf, supersederOf, upgradePathOf } from '../version-log/version-log.js'
+import { entryOf, hasChannels, newestOf, supersederOf, upgradePathOf } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
 
 type State = Readonly<PeerState>
@@ -48,6 +48,12 @@ export function isOffPath(state: State, version: number): boolean {
 /** Whether this peer skips a version of its channel by its own decision, or has done so (R4). */
 export function isSkippedHere({ versions }: State, version: number): boolean {
   return versions.get(version)?.skippedFor !== undefined
+}
+
+/** Returns the versions that a version repairs here. If this peer skips a repair for it, it takes the place of that repair. */
+export function repairedBy({ log, versions }: State, version: number): readonly number[] {
+  const skipped = [...versions.values()].filter(each => each.skippedFor === version).map(each => each.version)
+  return [version, ...skipped].flatMap(each => entryOf(log, each).descriptor.supersedes)
 }
 
 /** Whether only the channels keep a version from this peer. Such a version is nothing that the peer shows, announces or waits for. */

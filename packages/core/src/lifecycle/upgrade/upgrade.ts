@@ -10,7 +10,7 @@ import { askingWords, askSettled } from '../../gates/settled-check.js'
 import { type ClosedGate } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
-import { entryOf } from '../../version-log/version-log.js'
+import { repairedBy } from '../../state/upgrade-path.js'
 import { backoffMs } from '../../config.js'
 import { awaitAnnouncements } from '../join.js'
 import { retryReason } from './switch-host.js'
@@ -44,7 +44,7 @@ export function decideUpgrade(turn: Turn): void {
   if (progress.phase !== 'introduced' && progress.phase !== 'waiting') return
   const waitBecause = (reason: Words): void => setPhase(turn, version, 'waiting', { reason })
   // During a trial, only a version that repairs the running one is allowed to replace it (§4).
-  const isRepair = entryOf(state.log, version).descriptor.supersedes.includes(state.running)
+  const isRepair = repairedBy(state, version).includes(state.running)
   const runs = state.versions.get(state.running)?.phase
   if (runs === 'trial' && !isRepair)
     return waitBecause(`it waits until the trial of version ${state.running} has ended here`)
