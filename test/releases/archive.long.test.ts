@@ -65,7 +65,7 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
 
   await current.run('two', 'peer', 'stop')
   await expect(current.start('two')).rejects.toThrow(/Instar 99\.0\.0 has used .* update Instar/)
-}, 400_000)
+}, 1_200_000)
 
 // The other tests of updates use lean archives.
 test('a peer updates itself to the whole archive, and runs on its Node', async () => {

@@ -279,7 +279,8 @@ export class Author {
     const files = merged([...this.#world.sources.values(), base]).folder.filter(each => base.needs.includes(each.id))
     // The code has the changes of all its channels, so the author answers that question by adding their files.
     const hasAllFiles = options.hasAllFiles ?? options.reads?.some(each => parents.includes(each))
-    const old = edited(hasAllFiles || isAgain ? { ...base, folder: files } : base, change.edit, id, settled)
+    const edit = hasAllFiles && change.edit === 'delete' ? undefined : change.edit
+    const old = edited(hasAllFiles || isAgain ? { ...base, folder: files } : base, edit, id, settled)
     const named = (options.from ?? []).filter(each => each.entry !== undefined).map(each => each.version)
     const hasExtra = change.hasExtra === true && !this.#hasChannels
     const sources: Sources = {
