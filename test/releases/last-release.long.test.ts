@@ -116,8 +116,8 @@ describe('the last release delivers this build', { timeout }, () => {
     await last.start(away, await last.ticket(a))
     await last.reaches(away, 5, 'committed', instarVersion)
     await checkAway()
-    expect(await readFile(join(home, away, 'log'), 'utf8')).not.toMatch(/"version":3,.*"trial"/)
-    expect(await readFile(join(home, away, 'log'), 'utf8')).toMatch(/"version":4,.*"trial"/)
+    expect(await readFile(join(home, away, 'log'), 'utf8')).not.toMatch(/"update","version":3,.*"trial"/)
+    expect(await readFile(join(home, away, 'log'), 'utf8')).toMatch(/"update","version":4,.*"trial"/)
     // A second run of this migration would fail.
     expect(existsSync(join(home, away, 'state/data/migrated'))).toBe(migration.length > 0)
     await expectNoBans(last, [a, b, c, away])
