@@ -7,7 +7,15 @@ export { ProcessHistory } from './process-history.js'
 export { DatabaseWatch } from './database-watch.js'
 export { choicesFor, endpointBoundBy } from './endpoint-binding.js'
 export { extendedAttributesOf, loadNativeCode, setExtendedAttributes } from './files/attributes.js'
-export { bindingFileOf, boundFolders, claimName, dataFolderOf, findBinding, storeOf } from './files/binding.js'
+export {
+  bindingFileOf,
+  boundFolders,
+  claimName,
+  dataFolderOf,
+  findBinding,
+  snapshotsName,
+  storeOf
+} from './files/binding.js'
 export { DirectoryCopy } from './files/copy-directory.js'
 export { isClosed, syncTree } from './files/directories.js'
 export { FolderVolumes } from './files/folder-volumes.js'

@@ -9,7 +9,7 @@ import { EOL } from 'node:os'
 import { dirname } from 'node:path'
 import { InstarError, unlessCode } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import { isShifted, shiftOwners } from '@instar/program'
+import { isShifted, shiftOwners, snapshotsName } from '@instar/program'
 import { missingPackages } from '@instar/sandbox'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
@@ -192,6 +192,9 @@ async function giveFolders(folders: readonly string[], data: string, user: strin
     const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await idMapsOf(user))
     if (ids) await shiftOwners([folder], 'in', ids)
     await runTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
+    // Root has created this folder if it has adopted data on another disk.
+    const snapshots = folder + snapshotsName
+    if (existsSync(snapshots)) await runTool('chown', '-R', '--from=0', `${user}:`, snapshots)
   }
 }
 
