@@ -48,11 +48,30 @@ test('the exit code 0 is a failure only with `restart: always`', options, async 
   expect(await sh(peer, 'wc -l < /data/once')).toBe('1')
 })
 
-test('a worker whose migration fails after its start fails the trial', options, async () => {
+test('an unchanged service gets one start too if it depends on a changed one', options, async () => {
+  const volumes = ['./data:/data']
+  const stack = (version: number) => ({
+    code: { command: ['sh', '-c', `echo ${version} > /data/code`], volumes },
+    cron: { command: ['sleep', '600'] },
+    web: {
+      ...{ ports: ['80'], volumes, depends_on: { code: { condition: 'service_completed_successfully' } } },
+      ...after('v=$(cat /data/code); [ -e /data/$v ] || { touch /data/$v; [ $v = 1 ] || exit 1; }')
+    }
+  })
+  const { author, peer } = await startStack(stack(1))
+  writeStack(author, stack(2))
+  expect(await author.fail(1, `release compose.yaml ${quickly}`)).toContain('ended before it was ready')
+  expect(await sh(peer, 'echo $(ls /data)')).toBe('1 code')
+})
+
+test.for([
+  ['a worker', ''],
+  ['a server with an open port', 'httpd -h /www;']
+])('a migration that fails after the start of %s fails the trial', options, async ([, server]) => {
   const migration = '[ -e /data/begun ] || { touch /data/begun; until [ -e /data/fail ]; do sleep 0.1; done; exit 1; }'
   const stack = (script: string) => ({
     web: { ports: ['80'], volumes: ['./data:/data'] },
-    worker: { command: ['sh', '-c', `${script}; sleep 600`], volumes: ['./data:/data'] }
+    worker: { command: ['sh', '-c', `${server} ${script}; sleep 600`], volumes: ['./data:/data'] }
   })
   const { author, peer } = await startStack(stack('true'))
   writeStack(author, stack(migration))

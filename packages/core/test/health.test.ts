@@ -54,6 +54,11 @@ it.each([
   expect(judgeHealth(watchOf({ crashes, crashesBefore }), policy) !== undefined).toBe(fails)
 })
 
+it('one crash in a first start fails a version, even if the previous one has crashed twice', () => {
+  const lastCrash = { cause: 'it exited', call: undefined, isFirstStart: true } as const
+  expect(judgeHealth(watchOf({ crashes: 1, crashesBefore: 2, lastCrash }), policy)?.words).toContain('first start')
+})
+
 it('a few errors at a quiet peer delay the commit by ten minutes, and five delay it until more calls come', () => {
   expect(missingEvidence(withCalls(1, 2), policy, 599_000)).toMatch(/too few for a verdict/)
   expect(missingEvidence(withCalls(1, 2), policy, 600_000)).toBeUndefined()

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import { maybeParseJson, type ProcessPlan } from '@instar/core'
+import { maybeParseJson, processesOf, withDependencies, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import * as z from 'zod'
 
@@ -26,9 +26,10 @@ export class ProcessHistory {
     this.#versions = fileSchema.safeParse(maybeParseJson(noLinks.text(path) ?? '')).data ?? []
   }
 
-  /** Whether a process has the same files and settings as at the last real start. */
-  isUnchanged(process: ProcessPlan): boolean {
-    return this.#find(this.#versions[0]?.version, process)?.digest === digestOf(process)
+  /** Whether a process and its dependencies are as at the last real start. A dependency can put new code into a shared volume. */
+  isUnchanged({ program, process }: { readonly program: ProgramPlan; readonly process: ProcessPlan }): boolean {
+    const all = withDependencies([process], processesOf(program))
+    return all.every(each => this.#find(this.#versions[0]?.version, each)?.digest === digestOf(each))
   }
 
   /** Whether a process has listened before. Undefined if it is new. */

@@ -37,7 +37,7 @@ export function impliedDependenciesOf(job: ProgramJob): string[] {
 
 function rankOf(job: ProgramJob): number {
   const sharesNetwork = job.process.image?.container?.networkOf !== undefined
-  if (sharesNetwork || (job.isUpgrade && job.history?.isUnchanged(job.process))) return 0
+  if (sharesNetwork || (job.isUpgrade && !mayMigrate(job))) return 0
   if (hasEndpoint(job)) return job.process.isMain ? 4 : 3
   return shouldListen(job) ? 1 : 2
 }
@@ -48,6 +48,11 @@ function hasEndpoint({ program, process }: ProgramJob): boolean {
 
 function shouldListen(job: ProgramJob): boolean {
   return job.history?.hasListened(job) ?? job.process.image?.container?.exposes === true
+}
+
+/** Whether the start of a process may migrate the data. Such a process gets only one start. */
+export function mayMigrate(job: ProgramJob): boolean {
+  return job.isUpgrade === true && job.history?.isUnchanged(job) !== true
 }
 
 /** Whether a process has done its work with this exit. Any other exit is a failure. */

@@ -29,7 +29,7 @@ import { inputsOf } from './own-settings.js'
 import { assertFree, type BoundEndpoint } from './ports.js'
 import { launch, nameOf, reportFailure, type ProgramJob } from './program-commands.js'
 import { openNetwork, type ProgramNetwork } from './program-network.js'
-import { awaitReady, impliedDependenciesOf, isDone, subjectOfJob, untilListening } from './process-start.js'
+import { awaitReady, impliedDependenciesOf, isDone, mayMigrate, subjectOfJob, untilListening } from './process-start.js'
 import { checkReady, type ReadyCheck, type Unready } from './readiness.js'
 
 /** One run of a process that has become ready. */
@@ -41,7 +41,7 @@ export interface ReadyProcess {
   readonly over: AbortSignal
   /** Says how the process has ended, in a sentence without a full stop. */
   readonly ended: Promise<string>
-  /** Whether the process is in its first start after an upgrade, and has given no sign of being ready. */
+  /** Whether the process is in its first start after an upgrade, and has no check that would show the end of a migration. */
   readonly isFirstStart: () => boolean
   /** Set if the peer has stopped this process alone, and on purpose. */
   isDismissed?: true
@@ -126,7 +126,7 @@ export class ProgramProcesses {
     // One failure does not interrupt the other starts, because a database may be creating its files.
     await Promise.allSettled(starts.values())
     await Promise.all(starts.values())
-    if (job.isUpgrade) await this.assertAllRun(process => job.history?.isUnchanged(process) !== true)
+    await this.assertAllRun(process => mayMigrate({ ...job, process }))
     if (wanted === this.#all) await this.remember()
   }
 
@@ -358,8 +358,9 @@ export class ProgramProcesses {
   }
 
   /** A second start could hide what a failed migration has left undone. The core restarts a process that has been ready. */
-  #mayRetry({ process, isUpgrade, history }: ProgramJob): boolean {
-    if (process.once || this.#runs.has(process.name) || (isUpgrade && !history?.isUnchanged(process))) return false
+  #mayRetry(job: ProgramJob): boolean {
+    const { process } = job
+    if (process.once || this.#runs.has(process.name) || mayMigrate(job)) return false
     const mayBeNeeded = (other: ProcessPlan): boolean =>
       hasContainers(process)
         ? withDependencies([other], this.#all).every(each => each.name !== process.name)
@@ -416,8 +417,10 @@ export class ProgramProcesses {
       cause = words
       void stop()
     }
-    const mayMigrate = job.isUpgrade === true && hasContainers(job.program) && !job.history?.isUnchanged(job.process)
-    const isFirstStart = (): boolean => mayMigrate && this.#isUnsure(job.process)
+    // An open port proves little, because many images start their web server before they migrate.
+    const isWatched = mayMigrate(job) && hasContainers(job.program) && (job.process.ready ?? 'port') === 'port'
+    const untilMs = performance.now() + (job.process.readyMs ?? readyMsDefault)
+    const isFirstStart = (): boolean => isWatched && performance.now() < untilMs
     const run: Run = { isFirstStart, job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false }
     return run
   }

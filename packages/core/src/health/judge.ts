@@ -135,9 +135,10 @@ export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
 
 function crashCause(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
-  if (crashes < (lastCrash?.isFirstStart ? 1 : crashesMax) || crashes <= crashesBefore || keptCrashingBefore(signals))
-    return undefined
-  const words = crashes === 1 ? 'it ended during its first start' : `it crashed ${crashes} times`
+  // A second start could skip the rest of a failed migration, so the crashes of the previous version excuse nothing.
+  const excused = lastCrash?.isFirstStart ? 0 : Math.max(crashesMax - 1, crashesBefore)
+  if (crashes <= excused || keptCrashingBefore(signals)) return undefined
+  const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
   const cause = wholeWords(lastCrash?.cause ?? 'no cause is known')
   return {
     code: 'crashes',
