@@ -88,18 +88,14 @@ function stepsTo(path: string): string[] {
 
 /** @throws InstarError BadInput if a mount lacks the sandbox, or would put a file over a folder of an image, or a folder over a file */
 export async function assertMountsFit(
-  {
-    program,
-    folderOf,
-    launcher
-  }: { program: ProgramPlan; folderOf: (bundle: string) => Promise<string>; launcher: Pick<Launcher, 'sandbox'> },
+  job: { program: ProgramPlan; folderOf: (bundle: string) => Promise<string>; launcher: Pick<Launcher, 'sandbox'> },
   values: ConfigValues
 ): Promise<void> {
-  const [first] = launcher.sandbox === undefined ? ownMountsOf(values) : []
+  const [first] = job.launcher.sandbox === undefined ? ownMountsOf(values) : []
   if (first) throw new InstarError('BadInput', `${first.name} needs the sandbox, which this peer lacks: leave it out.`)
-  for (const process of processesOf(program).filter(each => each.image))
+  for (const process of processesOf(job.program).filter(each => each.image))
     for (const { name, from, to } of ownMountsOf(values, process.name)) {
-      const root = await folderOf(process.bundle)
+      const root = await job.folderOf(process.bundle)
       const paths = [from, root + resolveInRoot(root, to)].filter(each => existsSync(each))
       const [own, covered = own] = paths.map(each => (statSync(each).isDirectory() ? 'folder' : 'file'))
       const words = `${name} names a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`

@@ -107,16 +107,11 @@ function furtherMountsOf({ process, values, volumes, launcher }: Place) {
 /** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
 function inImage(
   view: ProgramView,
-  {
-    image,
-    env,
-    words,
-    work,
-    files
-  }: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
+  command: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
   further: ImageRoot['mounts'],
   root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
 ): ProgramView {
+  const { image, env, words, work, files } = command
   const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
   const volumes = [{ name: 'data', path: view.data, copy: undefined }, ...view.folders]
   const pathOf = (volume: string): string =>

@@ -236,7 +236,7 @@ export class Launcher {
       { version, source, ...defined({ process }) },
       defined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
     )
-    const { stdin, stdout, stderr } = started.child
+    const streams = { stdin: started.child.stdin, stdout: started.child.stdout, stderr: started.child.stderr }
     // No other part may read or close these streams.
     if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
@@ -245,16 +245,7 @@ export class Launcher {
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
-    const running = new RunningCommand({
-      started,
-      pid,
-      tree,
-      output,
-      streams: { stdin, stdout, stderr },
-      onGone,
-      afterwards,
-      log
-    })
+    const running = new RunningCommand({ started, pid, tree, output, streams, onGone, afterwards, log })
     this.#running.set(id, { command: running, group, tree })
     return running
   }

@@ -49,14 +49,10 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   const runner = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
+      ...{ databaseWatch, members, containers },
       declaredNames: () => declaredNamesOf(foundation.engine.state),
-      ...{
-        parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
-        databaseWatch,
-        members,
-        containers,
-        history: new ProcessHistory(paths.processes)
-      },
+      parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
+      history: new ProcessHistory(paths.processes),
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,

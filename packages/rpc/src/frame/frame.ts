@@ -52,14 +52,6 @@ export function writeFrameHead(
   writeUint32(target, at + 5, id)
 }
 
-/** Encodes a whole frame, for tests. The channel writes the head and the payload separately. */
-export function encodeFrame(kind: FrameKind, id: number, payload: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(frameHeadBytes + payload.byteLength)
-  writeFrameHead(bytes, 0, kind, id, payload.byteLength)
-  bytes.set(payload, frameHeadBytes)
-  return bytes
-}
-
 export function writeUint32(target: Uint8Array, at: number, value: number): void {
   target[at] = value >>> 24
   target[at + 1] = value >>> 16

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { FrameDecoder, encodeFrame, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
+import { FrameDecoder, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
+import { encodeFrame } from './encode-frame.js'
 
 const payloadBytesMax = 1024
 
