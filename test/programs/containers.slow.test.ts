@@ -91,6 +91,8 @@ test("Docker's volumes keep their owners through adoption, a rollback, a backup 
   expect(await inside()).toBe(owners)
   await expect.poll(() => author.succeed('peer gc'), patience).not.toContain('EACCES')
 
+  // This name is not valid UTF-8.
+  await sh(peer, `cd /db; touch .$(printf '\\344'); chown 33 .$(printf '\\344')`)
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
   expect(outside('tar -xOf backup.tar.gz owners.jsonl')).toContain('"/run",999,7,')
   await spoil()
@@ -98,6 +100,7 @@ test("Docker's volumes keep their owners through adoption, a rollback, a backup 
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
   await serve(peer)
   expect(await inside()).toBe(owners)
+  expect(await sh(peer, `stat -c %u /db/.$(printf '\\344')`)).toBe('33')
   await peer.stop()
   await shift('out')
   expect(outside(look('db', 'data'))).toBe(owners)

@@ -1,7 +1,7 @@
 // Only this file syncs files to disk. A test checks that.
 import { execFile } from 'node:child_process'
 import { constants, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { closing } from '@instar/core'
 
@@ -24,13 +24,14 @@ const singleSyncsMax = 200
 
 /** Syncs a folder with all its files and folders. Does not follow links. */
 export async function syncTree(folder: string): Promise<void> {
-  const paths = [folder]
-  const folders = [folder]
+  // The names of a service's files need not be valid UTF-8.
+  const [paths, folders] = [[Buffer.from(folder)], [Buffer.from(folder)]]
   let mayTryWhole = process.platform === 'linux'
   for (const parent of folders) {
-    for (const entry of await readdir(parent, { withFileTypes: true })) {
-      if (entry.isDirectory()) folders.push(join(parent, entry.name))
-      if (entry.isDirectory() || entry.isFile()) paths.push(join(parent, entry.name))
+    for (const entry of await readdir(parent, { withFileTypes: true, encoding: 'buffer' })) {
+      const path = Buffer.concat([parent, Buffer.from('/'), entry.name])
+      if (entry.isDirectory()) folders.push(path)
+      if (entry.isDirectory() || entry.isFile()) paths.push(path)
     }
     if (!mayTryWhole || paths.length <= singleSyncsMax) continue
     if (await maybeSyncFileSystem(folder)) return
