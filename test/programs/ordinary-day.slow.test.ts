@@ -46,6 +46,18 @@ test('a command has the user, variables, input, terminal and exit code of its pr
   await expect.poll(() => run(author, `instar exec -- sh -c 'ls /left; pidof sleep'`), patience).toBe('/left [1]')
 })
 
+test('a command ends although a child stays, or a rehearsal has suspended it', options, async () => {
+  const { author } = await startStack({ web: { ports: ['80'], user: 'app' } })
+  expect(await run(author, `instar exec -- sh -c 'sleep 602 & echo left'`)).toBe('left [0]')
+  const reads = `instar exec -- sh -c 'echo begun; read word'`
+  const held = [reads, reads, reads, atTerminal(reads), atTerminal(reads)].map(line => begin(author, line))
+  for (const each of held) await each.prints('begun')
+  await author.succeed('release compose.yaml --yes --no-wait --schedule manual')
+  await expect.poll(() => author.succeed('peer rehearse'), patience).toBeDefined()
+  for (const each of held) each.child.stdin.write('end\n')
+  for (const each of held) expect(await each.ended).toMatch(/\[0]$/)
+})
+
 test('a command sets up a service that has never started, with its database', options, async () => {
   const web = { ...after('cat /data/ready || exit 1'), ports: ['80'], volumes: ['./data:/data'], depends_on: ['db'] }
   const author = await authorOfStack({ web, db: { expose: [80] } })

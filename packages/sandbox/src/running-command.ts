@@ -4,7 +4,7 @@ import { defined, raiseWords } from '@instar/core'
 import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
-import { descendantsOf, findOpenInodes, findProcess, listenersOf, takesSignal } from './process-table.js'
+import { descendantsOf, findOpenInodes, findProcess, listenersOf, readProc, takesSignal } from './process-table.js'
 import type { ProcessTree } from './process-tree.js'
 import type { ServiceProcess } from './service-process.js'
 
@@ -23,6 +23,7 @@ interface RunningCommandInit {
 
 /** How long to wait for remaining output after the exit. An untracked child process could keep the pipes open forever. */
 const lastOutputMs = 1000
+const wakeAfterMs = 1000
 
 /** A program or a migration, together with all processes that it has started. */
 export class RunningCommand {
@@ -96,6 +97,15 @@ export class RunningCommand {
     this.#suspension[Symbol.dispose]()
     this.#suspension = undefined
     if (this.#phase !== 'gone') this.#signal('SIGCONT')
+    // After a failure, the next signal for the command wakes those parents.
+    void this.#wakeParents().catch(() => undefined)
+  }
+
+  /** Tools such as `nsenter`, `script` and `su` stop themselves when they see a stopped child. That can happen after their SIGCONT. */
+  async #wakeParents(): Promise<void> {
+    const isStopped = (pid: number): boolean => /^State:\tT/m.test(readProc(`${pid}/status`))
+    do await delay(wakeAfterMs, undefined, { ref: false })
+    while (this.#phase !== 'gone' && !this.isSuspended && this.#tree.signal(['SIGCONT'], isStopped) > 0)
   }
 
   /** See {@link ServiceProcess.runtimePid}. */

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { PassThrough, type Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import { InstarError, maybeParseJson } from '@instar/core'
 import { withoutErrorMarks } from '@instar/sandbox'
 import * as z from 'zod'
@@ -48,7 +49,13 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
   answer.write('{}\n')
   // While unread input blocks the connection, only a write shows that the caller has left.
   const beat = setInterval(() => answer.writableLength > 0 || answer.write('{}\n'), 1000)
-  void exited.then(() => clearInterval(beat))
+  void exited.then(async () => {
+    clearInterval(beat)
+    // A child in the background can keep the output open. So the output ends when the caller has kept up for two seconds.
+    for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(answer.writableLength === 0))
+      await delay(1000, undefined, { ref: false })
+    for (const each of [streams.stdout, streams.stderr]) each?.destroy()
+  })
   const clean = (chunk: Buffer): Buffer => (request.terminal ? withoutErrorMarks(chunk) : chunk)
   const outputs = (['stdout', 'stderr'] as const).map(async name => {
     for await (const chunk of (streams[name] ?? []) as AsyncIterable<Buffer>)
