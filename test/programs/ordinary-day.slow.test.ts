@@ -1,6 +1,6 @@
 // What users of `docker compose` do every day: exec, logs, restart, and settings of their own.
 
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -183,6 +183,12 @@ test(
 
     await peer.control.changeConfig({ set: { WORD: 'new' }, unset: ['mount.web.out'] })
     await peer.stop()
+    mkdirSync(author.path('a disk/peer'), { recursive: true })
+    execFileSync('mount', ['--bind', peer.dataDirectory, author.path('a disk/peer')])
+    symlinkSync('a disk', author.path('disk'))
+    await expect(author.succeedAsOrdinaryUser(`${set}mount.x=${author.path('disk')}:/x`))
+      .rejects.toThrow(/overlaps with .*a disk\/peer/)
+      .finally(() => execFileSync('umount', [author.path('a disk/peer')]))
     writeFileSync(author.path('elsewhere/a'), 'moved')
     await author.succeedAsOrdinaryUser(`${set}folder.db=${author.path('elsewhere')}`)
     await expect(author.succeedAsOrdinaryUser('peer restore backup.tar')).rejects.toThrow('folder.db returns from')

@@ -7,7 +7,7 @@ import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'nod
 import { basename, dirname, join, resolve } from 'node:path'
 import { InstarError, processesOf, type ProcessPlan, type Program, type ProgramPlan } from '@instar/core'
 import { isInside, realPathOf } from '@instar/disk'
-import { resolveInRoot, type Launcher } from '@instar/sandbox'
+import { allPathsOf, resolveInRoot, type Launcher } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** A path of the machine that the operator shows to a program. */
@@ -67,7 +67,7 @@ export function flawOfMount(
   if (!existsSync(from)) return `${from} does not exist: create it, or mount its disk`
   const paths = [from, realpathSync.native(from)]
   const shown = closed
-    .map(each => realPathOf(resolve(each)))
+    .flatMap(allPathsOf)
     .find(each => paths.some(path => isInside(each, path) || isInside(path, each)))
   if (shown !== undefined) return `${from} overlaps with ${shown}: name a path outside it`
   // The service could replace the path by a link to any other.

@@ -24,5 +24,6 @@ export { descendantsOf, killHostAndHelpers, readProc, statFields } from './proce
 export { createRedaction, type Redact } from './redaction.js'
 export { RunningCommand } from './running-command.js'
 export { findSandbox, type FoundSandbox, type Reach, type Sandbox, sandboxSchema, startService } from './sandbox.js'
+export { allPathsOf } from './sandbox-view.js'
 export { assertSpawned, type ServiceProcess } from './service-process.js'
 export { resizeTerminal, withoutErrorMarks, type TerminalSize } from './terminal.js'

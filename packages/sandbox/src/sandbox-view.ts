@@ -4,7 +4,7 @@
 import { closeSync, existsSync, lstatSync, openSync, readdirSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { errorCodeOf } from '@instar/core'
-import { isInside } from '@instar/disk'
+import { isInside, realPathOf } from '@instar/disk'
 import { readProc } from './process-table.js'
 
 /** A path of the machine that appears in the sandbox, at the same path or at `to`. `from` must not lead through any link. */
@@ -62,6 +62,18 @@ export function privatePaths(folder: string, depth = 3): string[] {
     // The service cannot list a folder that the peer cannot list.
     return []
   }
+}
+
+/** Lists the real path of a file or folder, and each further path that a bind mount gives it. */
+export function allPathsOf(path: string): string[] {
+  const real = realPathOf(resolve(path))
+  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
+  const lines = readProc('self/mountinfo', 'utf8').matchAll(/^\d+ \d+ (\S+) (\S+) (\S+)/gm)
+  const mounts = Array.from(lines, ([, disk, root = '', at = '']) => ({ disk, root: decode(root), at: decode(at) }))
+  const own = mounts.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, real))
+  const onDisk = own ? join(own.root, relative(own.at, real)) : real
+  const others = mounts.filter(each => each.disk === own?.disk && isInside(each.root, onDisk))
+  return [...new Set([real, ...others.map(each => join(each.at, relative(each.root, onDisk)))])]
 }
 
 /** Returns the path at which a mount appears in the sandbox. */

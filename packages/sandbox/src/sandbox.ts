@@ -21,6 +21,7 @@ import { readProc } from './process-table.js'
 import { idVariable } from './process-tree.js'
 import { hintFor } from './sandbox-hint.js'
 import {
+  allPathsOf,
   placeOf,
   privatePaths,
   resolverPaths,
@@ -122,7 +123,7 @@ export async function findSandbox(
     granted: [...read, ...write],
     home: peer.home,
     hide: [
-      ...[peer.root, ...homesOfUser(), ...keys, ...(setting.hide ?? [])],
+      ...[peer.root, ...homesOfUser(), ...keys, ...(setting.hide ?? [])].flatMap(each => [each, ...allPathsOf(each)]),
       ...secrets.filter(path => ![...read, ...write].some(granted => isInside(granted, path)))
     ],
     hostile: [peer.state, peer.scratch, peer.home, ...write]
