@@ -45,7 +45,7 @@ export interface ComposeFile {
   readonly optional: readonly string[]
   /** The `name` of each volume that has one, by its key. */
   readonly volumeNames: ReadonlyMap<string, string>
-  /** The absolute paths of the files with the author's values. */
+  /** The absolute paths of the files with the author's values. A variable can lead to any folder, so such a file also has its bare name. */
   readonly envFiles: readonly string[]
   readonly hints: readonly string[]
 }
@@ -73,13 +73,16 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     )
   })
   const secretFiles = Object.values(merged.secrets ?? {}).flatMap(each => each?.file ?? [])
-  const envFiles = ['.env', ...secretFiles].map(each => resolve(dirname(file), variables.fix(each, String)))
+  const listedFiles = all.flatMap(([, fields]) => z.array(envFileSchema).parse(fields['env_file'] ?? []))
+  const envFiles = ['.env', ...secretFiles, ...listedFiles.map(each => each.path)].flatMap(path => {
+    const usual = resolve(dirname(file), new Variables().fix(path, String))
+    return path.includes('$') ? [usual, basename(usual)] : usual
+  })
   const services: ReadService[] = []
   for (const [name, fields] of prepared) {
     const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
     const { environment, ...service } = finish(expanded[name] as ComposeService)
     const files = z.array(envFileSchema).parse(finish(fields['env_file'] ?? []))
-    envFiles.push(...files.map(each => each.path))
     const env: Record<string, string> = {}
     for (const { name: key, isRequired } of files.flatMap(namesInEnvFile).sort((a, b) => (a.name < b.name ? -1 : 1)))
       if (!(key in environment)) env[key] = variables.passed(key, isRequired)

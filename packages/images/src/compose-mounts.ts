@@ -145,7 +145,7 @@ export class ProjectMounts {
     if (secret !== undefined) throw refuse(`it would publish ${secret}; keep keys and data outside it`)
     const envFiles = compose.envFiles.map(realPathOf)
     const contentOf = (file: string): Content => {
-      if (basename(file) === '.env' || envFiles.includes(file))
+      if (['.env', ...compose.envFiles].includes(basename(file)) || envFiles.includes(file))
         throw refuse(`it would publish your values in ${file}; pass them in \`environment\` as \${NAME}`)
       const copy = workplace.newPath()
       copyFileSync(file, copy)

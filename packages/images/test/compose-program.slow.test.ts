@@ -271,6 +271,16 @@ describe('a compose file', needs('docker-compose'), () => {
     await expect(build(withSecret(', volumes: ["./conf:/conf:ro"]'))).rejects.toThrow('would publish your values')
   })
 
+  it.for([
+    ['', 'secrets: { key: { file: "${PWD}/conf/key" } }'],
+    ['', 'secrets: { key: { file: "${SECRETS:-elsewhere}/key" } }'],
+    [' }, backup: { image: ./app, profiles: [rare], env_file: conf/key', '']
+  ])('never publishes values behind a variable or a profile: %s%s', async ([service, top]) => {
+    const build = await createProject({ 'conf/key': 'KEY=secret' })
+    const text = `${web(`volumes: ["./conf:/conf:ro"]${service}`)}\n${top}`
+    await expect(build(text)).rejects.toThrow('would publish your values')
+  })
+
   it('keeps the names of its endpoints in a later release, and says what is gone', async () => {
     const build = await createProject()
     const first = await build(web('ports: ["8080:8080", "9000"], volumes: ["./files:/files"] }, old: { image: ./app'))
