@@ -55,7 +55,11 @@ it.each([
 })
 
 it('one crash in a first start fails a version, even if the previous one has crashed twice', () => {
-  const lastCrash = { cause: 'it exited', call: undefined, isFirstStart: true } as const
+  const lastCrash = {
+    cause: { code: 'crashes', words: 'it exited', withOutput: 'it exited' },
+    call: undefined,
+    isFirstStart: true
+  } as const
   expect(judgeHealth(watchOf({ crashes: 1, crashesBefore: 2, lastCrash }), policy)?.words).toContain('first start')
 })
 
