@@ -2,6 +2,7 @@ import { execSync } from 'node:child_process'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { metricsOf } from '../fixtures/metrics.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 import { hostsOf } from '../fixtures/processes.js'
 
@@ -42,6 +43,7 @@ test('an author releases, reverts and backs up through a member without a servic
   expect((await vendor.control.rollOut(3)).peers.map(each => each.peer)).toEqual([customer.id])
   expect((await customer.status()).needed.flatMap(each => each.peers)).toEqual([])
   expect(await hostsOf(vendor.pid!)).toEqual([])
+  expect(await metricsOf(vendor)).toContain('instar_version{is="running"} 3\ninstar_version{is="newest"} 3\n')
 
   await author.succeed('peer backup vendor.tar')
   await vendor.stop()

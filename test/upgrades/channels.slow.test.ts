@@ -2,6 +2,7 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
+import { metricsOf } from '../fixtures/metrics.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 import { files } from './release.js'
 
@@ -72,6 +73,9 @@ test(
     await author.succeed(`release backport --channel v1 --from 4 ${fast}`)
     expect(await read()).toEqual(['major: beta final major', 'major: beta final major', 'backport: beta final'])
     for (const peer of peers) expect((await peer.status()).problems).toEqual([])
+    // Operators alert if these two differ, so a release of another channel must not count.
+    expect(await metricsOf(first)).toContain('instar_version{is="running"} 5\ninstar_version{is="newest"} 5\n')
+    expect(await metricsOf(careful)).toContain('instar_version{is="running"} 6\ninstar_version{is="newest"} 6\n')
   }
 )
 

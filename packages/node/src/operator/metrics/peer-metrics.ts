@@ -1,4 +1,4 @@
-import { divergedAt, servedRange, type PeerState, type Routes } from '@instar/core'
+import { divergedAt, isOfOtherChannel, servedRange, type PeerState, type Routes } from '@instar/core'
 import type { CallRecord } from '@instar/gateway'
 import type { Fault, HostStats } from '@instar/host'
 import type { Refusal } from '@instar/network'
@@ -104,7 +104,7 @@ function createReader(
   const queue = gauge('instar_queue_calls', 'Calls that are waiting for a host now.')
   const running = gauge('instar_running_calls', 'Calls that a host is running now.')
   const memory = gauge('instar_host_memory_bytes', 'Memory of the host process, without memory-mapped files.')
-  const version = gauge('instar_version', 'Version numbers of this peer: running, newest, lowest and highest served.', [
+  const version = gauge('instar_version', 'Versions of this peer: running, newest for it, lowest and highest served.', [
     'is'
   ])
   const phases = gauge(
@@ -171,8 +171,8 @@ function createReader(
 
   function readState(state: Readonly<PeerState>): void {
     const served = servedRange(state)
-    version.set({ is: 'running' }, state.running)
-    version.set({ is: 'newest' }, state.log.length)
+    version.set({ is: 'running' }, state.isWithoutService ? state.log.length : state.running)
+    version.set({ is: 'newest' }, state.log.findLastIndex((_, i) => !isOfOtherChannel(state, i + 1)) + 1)
     version.set({ is: 'lowest_served' }, served?.[0] ?? 0)
     version.set({ is: 'highest_served' }, served?.[1] ?? 0)
     phases.reset()
