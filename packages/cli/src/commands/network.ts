@@ -19,7 +19,7 @@ function addNetworkShow(network: Command): void {
     .command('show')
     .summary('show the versions and trust documents of the network')
     .description(
-      'Shows the network as a running peer knows it: its id, its versions, the keys of each role, everything that expires, and which peers are admitted.'
+      'Shows the network as a running peer knows it: its id, its versions, the keys of each role, what expires next, and which peers are admitted.'
     )
     .examples('instar network show --data ./one')
     .run(async (io, options: PeerOptions) => {
