@@ -1,7 +1,8 @@
-import type { PeerStatus } from '@instar/node/control'
+import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { resolveForSigning, resolvePeer } from '../src/control/resolve-peer.js'
 import { createIo } from '../src/output/output.js'
+import { peerTable } from '../src/output/status-text.js'
 import { createProcessIo } from '../src/process-io.js'
 
 const id = (end: string, filler = 'A') => `12D3KooW${end.padStart(44, filler)}`
@@ -60,3 +61,26 @@ test('a table has no empty column, and no heading without rows', () => {
   expect(table(['PEER', 'REASON', 'RUNS'], [['ben', '', 'v1']])).toEqual(['PEER  RUNS', 'ben   v1'])
   expect(table(['PEER'], [])).toEqual([])
 })
+
+test.for([
+  [{ phase: 'rolledBack', reason: 'it crashed' }, 'it crashed'],
+  [{ phase: 'trial', hasFailed: true, reason: 'it crashed' }, 'it crashed'],
+  [{ phase: 'waiting', reason: 'it waits' }, 'version 4 supersedes it']
+] as const)(
+  'the table of peers shows the reason of a failure before that of an older version: %j',
+  ([newer, shown]) => {
+    const versions = [
+      { version: 3, phase: 'superseded', reason: 'version 4 supersedes it' },
+      { version: 4, ...newer }
+    ]
+    const peer = {
+      peer: id('B'),
+      class: 'Shop',
+      running: 2,
+      instar: '0.4.0',
+      lastHeardMs: 0,
+      versions
+    } as unknown as NeighbourStatus
+    expect(String(peerTable([peer], ioWith()))).toMatch(new RegExp(`${shown}$`))
+  }
+)

@@ -299,10 +299,11 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
   )
 }
 
-/** Returns the reason shown beside another peer in the status table. "Not admitted" takes priority over any announced reason. */
+/** Returns the reason shown beside another peer in the status table. "Not admitted" comes first, and then a failure. */
 function reasonOf({ notAdmitted, versions }: NeighbourStatus, output: Output): string {
   if (notAdmitted !== undefined) return output.style('yellow', `not admitted: ${notAdmitted}`)
-  return versions.map(({ reason }) => reason).find(reason => reason !== undefined) ?? ''
+  const failed = versions.filter(each => stateOf(each.phase) === 'failed' || each.hasFailed)
+  return [...failed, ...versions].find(each => each.reason !== undefined)?.reason ?? ''
 }
 
 function reachability(peer: NeighbourStatus, output: Output): string {
