@@ -111,6 +111,18 @@ it('a version that was blamed for crashes is retried if the host keeps crashing 
   expect(phaseOf(peer, 2)).not.toBe('introduceFailed')
 })
 
+it('notices a crash loop of the running code, although the operator loads the blamed version again each time', () => {
+  const [simulation, peer] = onePeer()
+  crashHost(peer, 1)
+  for (let times = 0; times < 4; times++) {
+    if (phaseOf(peer, 2) === 'introduceFailed') peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    simulation.run(() => peer.state.host.status === 'up' && peer.state.host.plan!.future.length > 0)
+    crashHost(peer)
+  }
+  expect(loopOf(peer)).toMatchObject({ crashes: 5 })
+  expect(phaseOf(peer, 2)).not.toBe('introduceFailed')
+})
+
 it('a failed trial without a rollback is a crash loop if it keeps crashing, so that its repair is not blamed', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
