@@ -85,11 +85,6 @@ export class CompareThreads {
     this.#count = count
   }
 
-  /** How many threads can help now. */
-  get readyCount(): number {
-    return this.#ready.size
-  }
-
   /** Starts the threads, unless it has done so before. The work goes on without a thread that does not start. */
   start(): void {
     if (this.#all !== undefined) return

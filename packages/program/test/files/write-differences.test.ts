@@ -19,7 +19,8 @@ async function create(threads: CompareThreads) {
   for (let at = bytes.length - 1; at > 0; at -= mebibyte - 1) bytes[at]! ^= 1
   writeFileSync(source, bytes)
   threads.start()
-  await vi.waitUntil(() => threads.readyCount > 0, 30_000)
+  const nothing = { source: 0, target: 0, size: 0, isEmpty: true, isUrgent: true, begun: new Int32Array(1) }
+  await vi.waitUntil(async () => (await Promise.all(threads.help(nothing))).length > 0, 30_000)
   const init = { source, target, size: bytes.length, isUrgent: true, isDurable: true, threads }
   return { init: { ...init, rest: () => Promise.resolve() }, isEqual: () => readFileSync(target).equals(bytes) }
 }
