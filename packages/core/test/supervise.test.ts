@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { crashLoopOf, type HostPlan, toReason, wholeWords } from '../src/index.js'
+import { adviceOnSkip, announcedProblems, crashLoopOf, type HostPlan, toReason, wholeWords } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -151,6 +151,19 @@ it.each([false, true])('a held trial that keeps crashing can still be rolled bac
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
   simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
 })
+
+it.for([
+  [{ phase: 'rolledBack' }, ['instar release --supersedes 2', 'instar resume --local 2']],
+  [{ phase: 'trial', hasFailed: true }, ['instar release --supersedes 2', 'instar resume --local 2']],
+  [{ phase: 'waiting', hasFailed: true }, ['instar release --supersedes 2']]
+] as const)(
+  'the authors are advised to retry a version only if the peer does not keep trying: %j',
+  ([announced, commands]) => {
+    const [problem] = announcedProblems({ version: 2, ...announced })
+    const { remedies } = adviceOnSkip(problem!, { log: versions(3), running: 1 }, false)
+    expect(remedies.map(each => each.command)).toEqual(commands)
+  }
+)
 
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */

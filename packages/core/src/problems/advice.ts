@@ -1,7 +1,7 @@
 // The table of all reasons for which a version does not advance at a peer, with their words and their remedies (promise C).
 // A new kind of wait needs a row here, and a condition in `problems.ts`.
 
-import { phaseWords, type Phase } from '../phase.js'
+import { comparePhases, phaseWords, type Phase } from '../phase.js'
 import { wholeWords, type Words } from '../reason.js'
 import { namePeers } from '../state/gate.js'
 import { updateAt, type VersionLog } from '../version-log/version-log.js'
@@ -345,11 +345,13 @@ export function adviceOnSkip(problem: Problem, setting: Setting, canSkip: boolea
     running < version
       ? it.supersede(`${toSkip}, release again with %`)
       : it.supersede(`${toSkip}, release again with %, if your code reads the data of that version`, { reads: running })
+  // If the old version does not start either, the peer stays in an early phase, and keeps trying by itself.
+  const isRetrying = comparePhases(problem.phase ?? 'failed', 'trial') < 0
   const goOn = isInconclusiveCode(problem.code)
     ? it.approve('if the version is sound, run % there')
     : problem.code === 'halted'
       ? it.resume('if the version is sound, run %')
-      : it.retry('to try it again, run % there')
+      : !isRetrying && it.retry('to try it again, run % there')
   return toAdvice([[canSkip ? skip : supersede], [goOn]], setting)
 }
 

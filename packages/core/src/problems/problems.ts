@@ -53,7 +53,7 @@ export function announcedNeed(state: PeerState, progress: VersionProgress, now: 
 export function announcedProblems(announced: Omit<Announcement['versions'][number], 'chainId' | 'wait'>): Problem[] {
   const { version, phase, reason, doubt, needs } = announced
   const problems: Problem[] = []
-  if (reportsFailure(announced)) problems.push({ code: 'failed', version, cause: reason ?? phaseWords(phase) })
+  if (reportsFailure(announced)) problems.push({ code: 'failed', version, phase, cause: reason ?? phaseWords(phase) })
   if (doubt !== undefined)
     problems.push({ code: inconclusiveCode(announced, announced.isCaught), version, cause: doubt })
   if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, phase, cause: reason })
