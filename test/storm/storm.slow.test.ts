@@ -142,6 +142,13 @@ const stories = {
     { does: 'revert', on: 'snapshot' },
     { does: 'hold all' }
   ),
+  'a peer that is cut off has an inconclusive trial, and asks its operator about the next version': ofProgram(
+    { does: 'ask', ...settles },
+    release({ flaw: 'refusals' }, { thenMs: 3000 }),
+    release({}, { thenMs: 3000 }),
+    { does: 'cut off' },
+    { does: 'peer approve --now', back: 1 }
+  ),
   'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
   'a migration takes longer than callers can wait': ofProgram(
     { does: 'trouble', trouble: 'slowMigration' },

@@ -12,7 +12,7 @@ import {
   newestOf,
   type Remedy
 } from '@instar/core'
-import { obstacleOf, OpenQuestions, type Obstacle } from '@instar/planner'
+import { allMembersOf, awaitsConsent, obstacleOf, OpenQuestions, type Obstacle } from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Author, withOptions, type Advice } from './author.js'
 import { Breach, Operator, Promises, type Mistake } from './promises.js'
@@ -358,7 +358,12 @@ export class Storm {
         this.author.canWorkAt(peer) &&
         updateAt(world.log, world.log.length) === undefined &&
         getsVersion(world.log, { ...peer.state.lineage, running: peer.state.running }, world.log.length)
-      if (isFollowed && obstacleOf(world.log, promises.status(peer)) === undefined)
+      const status = promises.status(peer)
+      // The command does not wait for an operator who has been asked.
+      const isAsked = allMembersOf(status).some(
+        at => at.peer === peer.id && awaitsConsent(world.log, at, world.log.length)
+      )
+      if (isFollowed && !isAsked && obstacleOf(world.log, status) === undefined)
         throw new Breach('C', `release waits for ever for peer ${peer.index}: ${reason}`)
     }
   }
