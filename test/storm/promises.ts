@@ -85,7 +85,10 @@ export class Promises implements Observer {
   effect(peer: SimulatedPeer, effect: Effect): void {
     if (effect.effect === 'switchHost') this.#plans.set(peer, this.#mistake.plan?.(effect.plan) ?? effect.plan)
     if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
-    const loaded = versionsRunBy(effect).find(each => this.operators[peer.index]!.isUnanswered(each))
+    // A rollback needs the code of the trial that it ends.
+    const loaded = versionsRunBy(effect).find(
+      each => each !== peer.state.running && this.operators[peer.index]!.isUnanswered(each)
+    )
     if (loaded !== undefined)
       throw new Breach('D', `peer ${peer.index} runs code of version ${loaded} before its operator has answered`)
     if (effect.effect === 'announce')

@@ -383,7 +383,10 @@ export class Storm {
 
   /** The deadline ends such a wait. */
   #waitsForPeers(peer: SimulatedPeer): boolean {
-    return this.#nextOf(peer)?.wait?.kind === 'peers'
+    const { walk, versions } = peer.state
+    // A switch through several versions waits for the schedule of each.
+    const steps = [...versions.values()].filter(({ version }) => walk && version > walk.from && version <= walk.to)
+    return this.#nextOf(peer)?.wait?.kind === 'peers' || steps.some(each => each.schedule?.cause.kind === 'peers')
   }
 
   /** Ends all faults. The operators take back what they have chosen. */
