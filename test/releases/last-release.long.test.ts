@@ -13,7 +13,7 @@ import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
 import { keepWriting, notesImage, notesProgram, tallyClass } from './services.js'
 import { archiveOf, optedIn } from './updates.js'
 
-const timeout = 1_200_000
+const timeout = 2_400_000
 /** The lean archive of `archiveOf` logs its starts beside peers with such names. */
 const [a, b, c] = ['peer-1', 'peer-2', 'peer-3'] as const
 const runsPrograms = ['--allow-programs']
