@@ -44,7 +44,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
     countHostCrash(turn, cause)
     return restartStablePeriod(turn)
   }
-  // If the host cannot name the code that crashed, blame the newest code. A crash loop that the running code has begun goes on too.
+  // If the host cannot name the code that crashed, blame the newest code.
   const object = host.plan.object.revision
   const blamed = suspect ?? host.plan.future.at(-1)?.revision ?? object
   if (blamed < object) return pastCrashed(turn, blamed, fact)
@@ -52,6 +52,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
     simulationCrashed(turn, blamed, fact, by !== undefined && by.revision < blamed)
     const progress = state.versions.get(blamed)
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
+    // If the running code has crashed before, this crash may be its own too. Otherwise each repair would hide its crash loop.
     if ((suspect ?? by) === undefined && host.loopCrashes > 0) countHostCrash(turn, cause)
     return
   }

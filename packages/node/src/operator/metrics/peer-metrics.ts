@@ -104,7 +104,7 @@ function createReader(
   const queue = gauge('instar_queue_calls', 'Calls that are waiting for a host now.')
   const running = gauge('instar_running_calls', 'Calls that a host is running now.')
   const memory = gauge('instar_host_memory_bytes', 'Memory of the host process, without memory-mapped files.')
-  const version = gauge('instar_version', 'Versions of this peer: running, newest for it, lowest and highest served.', [
+  const version = gauge('instar_version', 'Versions here: running, newest in the channel, lowest and highest served.', [
     'is'
   ])
   const phases = gauge(
