@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { signalAll } from '../fixtures/processes.js'
 
 /**
  * Selects the system call that strace makes fail: a thread's `nth` call after tracing starts. If `path` is set, only calls on that path are
@@ -56,6 +57,8 @@ async function follow(pids: readonly number[], args: readonly string[], onLine: 
       }, patienceMs)
       await ended
       clearTimeout(timer)
+      // strace does not always pass on the signals of a traced process. Node needs SIGCHLD to learn that a child has ended.
+      signalAll(pids, 'SIGCHLD')
     },
     /** Whether strace hung and had to be killed. A hung strace may have blocked a traced process, so the test must be repeated. */
     get hung() {
