@@ -49,7 +49,7 @@ export function addRelease(program: Command): void {
       'instar release docker://miniflux/miniflux:2.3.0',
       'instar release compose.yaml',
       'instar release ./shop-2 --migrations migrations',
-      'instar release --instar ./instar-0.4.0-linux-x64.tgz',
+      'instar release --instar ./instar-0.5.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
     .run(async (io, words: Words, given: ReleaseOptions & SourceOptions & TicketOptions) => {

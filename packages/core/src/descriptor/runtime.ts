@@ -1,5 +1,5 @@
 /** This release of Instar. A test compares it with every `package.json`. */
-export const instarVersion: string = '0.4.0'
+export const instarVersion: string = '0.5.0'
 
 /** Returns the first release that has the same formats and features as this one. Releases that differ in the last number only fix faults. */
 export function seriesOf(release: string): string {
