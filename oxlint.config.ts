@@ -76,11 +76,6 @@ export default defineConfig({
         'typescript/no-unnecessary-condition': ['error', { allowConstantLoopConditions: 'only-allowed-literals' }]
       }
     },
-    {
-      files: ['packages/*/src/**/*.{ts,tsx}'],
-      excludeFiles: tests,
-      rules: { 'max-lines': ['error', { max: 500 }] }
-    },
     { files: printing, rules: { 'no-console': 'off' } },
     {
       files: ['packages/cli/src/**/*.ts'],
