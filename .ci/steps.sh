@@ -22,7 +22,10 @@ step() {
   shift
   echo "--- $name: $*"
   if [ "$left" -gt 0 ]; then
-    timeout --kill-after="$seconds_to_end" "$left" "$@" || code=$?
+    timeout --kill-after="$seconds_to_end" "$left" "$@" &
+    # `timeout` has a process group of its own, which Ctrl-C does not reach.
+    trap stop INT TERM HUP
+    wait $! || code=$?
     case $code in
       0) ;;
       124 | 137) result="stopped: the job has used its $seconds_max s" ;;
@@ -37,17 +40,34 @@ step() {
   return "$code"
 }
 
-# Runs a step whose failed tests the report repeats. The job continues after a failure.
-tests() {
-  step "$@" > >(tee -a "$log") 2>&1 || true
+# Ends the running steps, and then the job.
+stop() {
+  local running
+  mapfile -t running < <(jobs -pr)
+  [ ${#running[@]} = 0 ] || { kill "${running[@]}"; wait "${running[@]}"; } || true
+  failed+=(interrupted)
+  exit 130
 }
 
+# Runs a step whose failed tests the report repeats. The job continues after a failure.
+tests() {
+  step "$@" > >(tee --ignore-interrupts -a "$log") 2>&1 || true
+}
+
+# Prints the last words of the report, and can fail the job. .ci/long replaces this function.
+verdict() { :; }
+
 report() {
+  local code=$? words
+  words=$(verdict) || failed+=(verdict)
+  [[ $code = 0 || ${#failed[@]} -gt 0 ]] || failed+=("exit code $code")
   # Repeat the failed tests, because a CI server may show only the end of the output.
   sed 's/\x1b\[[0-9;]*m//g' "$log" | grep -A 3 -E '^ FAIL |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 30 || true
   rm "$log"
   echo "--- $([ ${#failed[@]} = 0 ] && echo 'all passed' || echo "failed: ${failed[*]}"), after $SECONDS s of $seconds_max"
   printf -- '---   %s\n' "${steps[@]}"
+  [ -z "$words" ] || echo "$words"
+  [ ${#failed[@]} = 0 ] || exit $((code > 0 ? code : 1))
 }
 trap report EXIT
 

@@ -19,9 +19,13 @@ export function folderWith(files: Readonly<Record<string, string>>): string {
 }
 
 /** Runs a script with Node. Resolves when it has ended, with its exit code and its output (stdout, then stderr). */
-export async function runScript(args: readonly string[], cwd: string): Promise<{ code: number; output: string }> {
+export async function runScript(
+  args: readonly string[],
+  cwd: string,
+  variables: NodeJS.ProcessEnv = {}
+): Promise<{ code: number; output: string }> {
   return new Promise(done => {
-    execFile(process.execPath, args, { cwd }, (error, stdout, stderr) => {
+    execFile(process.execPath, args, { cwd, env: { ...process.env, ...variables } }, (error, stdout, stderr) => {
       done({ code: error === null ? 0 : Number(error.code ?? 1), output: stdout + stderr })
     })
   })

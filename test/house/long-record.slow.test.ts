@@ -1,0 +1,78 @@
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { folderWith, repository, runScript } from './run-script.js'
+
+const script = join(repository, 'scripts/long-record.mjs')
+const vitest = [join(repository, 'node_modules/vitest/vitest.mjs'), 'run', '--globals', '--no-isolate']
+
+/** Creates a clone with a test file for each of these bodies. Git ignores the file `mended`. */
+async function createClone(bodies: Readonly<Record<string, string>> = {}) {
+  const head = `import fs from 'node:fs'\nconst isMended = fs.existsSync('mended')\n`
+  const tests = Object.entries(bodies).map(([file, body]) => [file, `${head}test('it', () => { ${body} })`] as const)
+  const folder = folderWith({
+    '.gitignore': '.cache\nnode_modules\nmended',
+    source: 'one',
+    ...Object.fromEntries(tests)
+  })
+  execFileSync('git', ['init', '--quiet'], { cwd: folder })
+  const variables = { INSTAR_RECORD: '', INSTAR_SEED: '7', INSTAR_REQUIRE_TOOLS: '1' }
+  const run = (args: readonly string[], changed = {}) => runScript(args, folder, { ...variables, ...changed })
+  const ask = async (line: string, changed = {}) => (await run([script, ...line.split(' ')], changed)).output.trim()
+  variables.INSTAR_RECORD = await ask('path drawn')
+  return {
+    ask,
+    record: variables.INSTAR_RECORD,
+    write: (file: string, text = '') => writeFileSync(join(folder, file), text),
+    runTests: (...files: string[]) => run([...vitest, '--maxWorkers', '1', '--reporter', script, ...files]),
+    verdict: () => run([script, 'verdict', ...Object.keys(bodies)])
+  }
+}
+
+test('a second run needs only the files that have not passed, and the verdict covers both runs', async () => {
+  const bodies = {
+    'good.test.js': '',
+    'bad.test.js': 'expect(isMended).toBe(true)',
+    'unhandled.test.js': `if (!isMended) Promise.reject(new Error('unhandled')); return new Promise(setImmediate)`,
+    'late.test.js': ''
+  }
+  const { ask, write, runTests, verdict, record } = await createClone(bodies)
+  await runTests('good.test', 'bad.test', 'unhandled.test')
+  expect(await verdict()).toEqual({
+    code: 1,
+    output: expect.stringMatching(/^failed: bad.*\nfailed: unhandled.*\nFAILED: 1 of 4 .* not finished: 1\. Repeat/)
+  })
+  const pending = (await ask(`pending ${Object.keys(bodies).join(' ')}`)).split('\n')
+  expect(pending).toEqual(['bad.test.js', 'unhandled.test.js', 'late.test.js'])
+  expect(await ask('pending good.test.js', { INSTAR_SEED: '8' })).toBe('good.test.js')
+
+  appendFileSync(record, '\n{"seed":"7","file":"torn')
+  write('mended')
+  await runTests(...pending)
+  expect(await verdict()).toEqual({ code: 0, output: 'PASSED: 4 of 4 files have passed with seed 7.\n' })
+})
+
+test('a result does not count if the clone has changed during the run', async () => {
+  const { runTests, verdict } = await createClone({ 'edits.test.js': `fs.writeFileSync('source', 'two')` })
+  expect(await runTests()).toMatchObject({ code: 0 })
+  expect(await verdict()).toEqual({ code: 1, output: expect.stringMatching(/^UNFINISHED: 0 of 1 .* has changed/) })
+})
+
+test('each content and mode has its own record, and so has a run that may skip tests', async () => {
+  const { ask, write, record } = await createClone()
+  write('mended')
+  expect(await ask('path drawn')).toBe(record)
+  expect(await ask('path large')).not.toBe(record)
+  expect(await ask('path drawn', { INSTAR_REQUIRE_TOOLS: '0' })).not.toBe(record)
+  write('source', 'two')
+  expect(await ask('path drawn')).not.toBe(record)
+})
+
+test('the job keeps its seed, also after a replay of one shard with another seed', async () => {
+  const { ask } = await createClone()
+  const nextSeed = () => ask('seed', { INSTAR_SEED: undefined })
+  const first = await nextSeed()
+  expect([await ask('seed kills'), await nextSeed()]).toEqual(['7', first])
+  expect([await ask('seed'), await nextSeed()]).toEqual(['7', '7'])
+})
