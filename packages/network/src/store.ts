@@ -8,6 +8,7 @@ export { auditTail, checkAudit } from './store/check-audit.js'
 export {
   assertNotRestoring,
   type DataDirectory,
+  loadTrustDocuments,
   openDataDirectory,
   ownCertificatesKey
 } from './store/data-directory.js'

@@ -8,10 +8,14 @@ export {
   adoptFolders,
   configBeforeStart,
   grantedPaths,
+  loadProgramSettings,
+  type ProgramSettings,
   stoppedPeerConfig,
+  type StoredMount,
   writableFolders
 } from './operator/settings/stopped-peer.js'
 export { instarVersion } from '@instar/core'
+export { loadStoredReleases, type PeerPosition } from './peer/stored-releases.js'
 export { summariseData } from './peer/summarise-data.js'
 export { isOptedIn, maybeExcuseStart, needsLauncher } from './storage/launcher-files.js'
 export { setHeapGrowth } from '@instar/rpc'

@@ -1,6 +1,6 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { defined, InstarError } from '@instar/core'
+import { closing, defined, InstarError } from '@instar/core'
 import {
   dataPaths,
   type DataPaths,
@@ -74,6 +74,22 @@ export async function openDataDirectory(
     await store.close()
     throw thrown
   }
+}
+
+/**
+ * Returns the trust documents of a stopped peer, unverified. Unlike {@link openDataDirectory}, it counts no start and marks no release.
+ *
+ * @throws InstarError like {@link openDataDirectory}
+ */
+export async function loadTrustDocuments(root: string): Promise<Uint8Array[]> {
+  const paths = dataPaths(root)
+  if (!(await isThere(paths.store))) return []
+  // The database creates files even for a read.
+  assertNotRootIn(root, paths.store)
+  await assertKnownFormat(root)
+  await assertNotRestoring(root)
+  const stored = await closing(await lockedStore(paths), store => store.readTrust())
+  return stored?.documents.map(each => each.bytes) ?? []
 }
 
 /** @throws InstarError DataDirectoryDamaged if a restore has replaced only some of the files */

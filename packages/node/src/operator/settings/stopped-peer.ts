@@ -2,7 +2,15 @@ import { mkdir } from 'node:fs/promises'
 import { grantPattern, InstarError, maybeParseJson } from '@instar/core'
 import { dataPaths, isThere, realPathOf } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
-import { adoptDirectory, boundFolders, ContainerFiles, FolderVolumes, isShifted, ownMountsOf } from '@instar/program'
+import {
+  adoptDirectory,
+  boundFolders,
+  ContainerFiles,
+  FolderVolumes,
+  isShifted,
+  ownMountsOf,
+  processNamedBy
+} from '@instar/program'
 import { textOf } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
@@ -16,12 +24,53 @@ import { withSettings, type StoredConfig } from './stored-config.js'
  * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
  */
 export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+  await assertHoldsPeer(dataDirectory)
+  return configBeforeStart(dataDirectory, change)
+}
+
+/** @throws InstarError BadInput if the directory has no peer */
+export async function assertHoldsPeer(dataDirectory: string): Promise<void> {
   if (!(await isThere(dataPaths(dataDirectory).identityKey)))
     throw new InstarError(
       'BadInput',
       `${dataDirectory} holds no peer: create or join a network first, or choose another directory with --data.`
     )
-  return configBeforeStart(dataDirectory, change)
+}
+
+/** A mount that the operator has added. */
+export interface StoredMount {
+  /** The name of its configuration value. */
+  readonly name: string
+  readonly source: string
+  readonly target: string
+  /** Undefined if all processes get the mount. */
+  readonly process: string | undefined
+  readonly isWritable: boolean
+}
+
+/** The configuration values that are no secrets. */
+export interface ProgramSettings {
+  /** The grants, the marks of kept volumes, and the bindings of folders and endpoints. */
+  readonly values: Readonly<Record<string, string>>
+  readonly mounts: readonly StoredMount[]
+}
+
+/** Reads a peer's settings for its program. The peer may be running, because it replaces the file atomically. @throws InstarError BadInput, BadConfig */
+export async function loadProgramSettings(dataDirectory: string): Promise<ProgramSettings> {
+  await assertHoldsPeer(dataDirectory)
+  const { values } = await ConfigFile.open(dataPaths(dataDirectory).serviceConfig)
+  return {
+    values: Object.fromEntries(
+      Object.entries(values).filter(([name]) => /^(grant|kept|folder|endpoint|port)\./.test(name))
+    ),
+    mounts: ownMountsOf(values).map(({ name, from, to, isWritable }) => ({
+      name,
+      source: from,
+      target: to,
+      process: processNamedBy(name),
+      isWritable
+    }))
+  }
 }
 
 /** Like {@link stoppedPeerConfig}, but also for a directory in which no peer has run yet. */

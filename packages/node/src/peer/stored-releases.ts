@@ -1,0 +1,52 @@
+import { maybeParseJson } from '@instar/core'
+import { dataPaths } from '@instar/disk'
+import { loadTrustDocuments } from '@instar/network/store'
+import { restoreTrust, type TrustState } from '@instar/signer'
+import { readStoredStops } from '../engine/stored-stops.js'
+import { assertHoldsPeer } from '../operator/settings/stopped-peer.js'
+import type { StoredConfig } from '../operator/settings/stored-config.js'
+import { readGenesisSeed } from '../storage/genesis-seed.js'
+import { textOf } from '../storage/launcher-files.js'
+
+/** Where a peer stands in the version log. A field is undefined until the peer has chosen it. */
+export interface PeerPosition {
+  readonly className?: string | undefined
+  readonly channel?: string | undefined
+  readonly running?: number | undefined
+  /** The version to which a trial would roll back, or else the running one. */
+  readonly floor?: number | undefined
+}
+
+/**
+ * Returns the trust documents and the position of a stopped peer, also before its first start. Undefined if it has no network yet.
+ *
+ * @throws InstarError like `openDataDirectory`
+ */
+export async function loadStoredReleases(
+  dataDirectory: string
+): Promise<{ trusted: TrustState; position: PeerPosition } | undefined> {
+  await assertHoldsPeer(dataDirectory)
+  const paths = dataPaths(dataDirectory)
+  const stored = await loadTrustDocuments(dataDirectory)
+  const seed = stored.length === 0 ? await readGenesisSeed(dataDirectory) : undefined
+  // A later release may have written the file, so no schema applies.
+  const config = maybeParseJson(await textOf(paths.config)) as StoredConfig | undefined
+  const network = config?.network ?? seed?.network
+  if (network === undefined) return undefined
+
+  const { journal, policy } = await readStoredStops(paths)
+  const joined = journal.findLast(each => each.type === 'joined')
+  const running = journal.findLast(each => each.type === 'running' || each.type === 'joined')?.version
+  const phases = journal.filter(each => each.type === 'phase')
+  const isOnTrial = phases.findLast(each => each.version === running)?.phase === 'trial'
+  const rules = { ...policy, ...journal.findLast(each => each.type === 'policy')?.set }
+  return {
+    trusted: restoreTrust(network, seed ? [...seed.documents, seed.descriptor] : stored),
+    position: {
+      className: joined?.lineage.className ?? config?.className,
+      channel: config?.channel ?? rules.channel ?? undefined,
+      running,
+      floor: isOnTrial ? (phases.findLast(each => each.phase === 'committed') ?? joined)?.version : running
+    }
+  }
+}
