@@ -18,7 +18,7 @@ export {
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
-export { reasonCodeOf, reasonOfError, toReason, wholeWords, type Reason } from './reason.js'
+export { reasonCodeOf, reasonOfError, toReason, wholeWords, type Reason, processNamePattern } from './reason.js'
 export { explainingLine } from './explaining-line.js'
 export { flawOfLabels, flawOfPeerName, peerNamePattern, toPeerName, type Labels } from './descriptor/labels.js'
 export {
@@ -378,6 +378,10 @@ export {
   grantPattern,
   grantsOf,
   grantWords,
+  toConfigCommand,
+  toGrant,
+  toGrantCommands,
+  type Grant,
   hasContainers
 } from './descriptor/container.js'
 export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/volumes.js'

@@ -2,12 +2,11 @@ import { InstarError } from '@instar/core'
 import { configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
+import { changeConfig, requestConfig } from '../control/change-config.js'
 import type { Io } from '../io.js'
-import { confirm, type ConfirmOptions } from '../options/confirm.js'
+import type { ConfirmOptions } from '../options/confirm.js'
 import { readText, valuesInFile } from '../options/env-file.js'
-import { addDryRunOption, type PeerOptions, dataDirectoryOf } from '../options/global.js'
-import { asPeerUser } from '../options/installed-peer.js'
+import { addDryRunOption, type PeerOptions } from '../options/global.js'
 
 interface Options extends PeerOptions, ConfirmOptions {
   readonly set?: string
@@ -23,11 +22,11 @@ export function addServiceConfig(service: Command): void {
     .command('config')
     .summary('list, set or remove configuration values and secrets')
     .description(
-      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the processes that read the value, which briefly delays calls. A name that the release does not declare becomes a variable of all processes, and env.<process>.<NAME> of one. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.'
+      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the processes that read the value, which briefly delays calls. A name that the release does not declare becomes a variable of all processes, and env.<process>.<NAME> of one. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.\n\nGrants, mounts and volumes have commands of their own, such as instar service grant. Those commands store values too, whose names appear in this list.'
     )
     .option(
       '--set <name>',
-      'set this value from a hidden prompt, standard input or --file, without a final line break; write name=value for folder.*, endpoint.*, port.*, grant.*, mount.* and kept.*',
+      'set this value from a hidden prompt, standard input or --file, without a final line break; write name=value for endpoint.* and port.*',
       onlyOnce
     )
     .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
@@ -40,8 +39,6 @@ export function addServiceConfig(service: Command): void {
       'instar service config --set SMTP_URL',
       'instar service config --set TLS_KEY --file ./key.pem',
       'instar service config --set endpoint.s3=0.0.0.0:8333',
-      'instar service config --set grant.web.network=yes',
-      'instar service config --set mount.photos=/srv/photos:/photos',
       'instar service config --file ./production.env',
       'instar service config --remove SMTP_URL'
     )
@@ -53,7 +50,7 @@ export function addServiceConfig(service: Command): void {
       )
     const wanted = await changeOf(options, io)
     if (wanted !== undefined) return change(io, options, wanted)
-    const report = await askPeer(io, options)
+    const report = await requestConfig(io, options)
     io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
   })
 }
@@ -84,15 +81,10 @@ async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<C
 }
 
 async function change(io: Io, options: Options, wanted: ConfigChange): Promise<void> {
-  const dryRun = options.dryRun === true
-  for (const name of Object.keys(wanted.set ?? {}).filter(each => each.startsWith('kept.'))) {
-    io.line(io.style('yellow', `With ${name}, rollbacks and backups OMIT that volume. You must back it up yourself.`))
-    await confirm('Mark the volume as kept?', options, io)
-  }
-  const report = await askPeer(io, options, { ...wanted, dryRun })
+  const report = await changeConfig(io, options, wanted)
   const names = (wanted.unset ?? Object.keys(wanted.set ?? {})).join(', ')
   io.result(report, () => {
-    if (dryRun) return `Dry run: ${names} would be changed.`
+    if (options.dryRun === true) return `Dry run: ${names} would be changed.`
     return `${wanted.unset === undefined ? 'Stored' : 'Removed'} ${names}. ${effectOf(report)}`
   })
 }
@@ -101,18 +93,6 @@ function effectOf({ pending, unread }: ConfigReport): string {
   if (unread === undefined) return pending ?? 'The service uses the new configuration.'
   const warning = `The running version does not mention ${unread.join(', ')}. Check the spelling, unless the program reads it anyway or a later version needs it.`
   return pending === undefined ? warning : `${warning} ${pending}`
-}
-
-/** Reads or changes a peer's configuration. Uses the control API if the peer is running, and its data directory otherwise. */
-async function askPeer(io: Io, options: PeerOptions, wanted?: ConfigChange): Promise<ConfigReport> {
-  try {
-    return await withPeer(options, io, client => (wanted === undefined ? client.config() : client.changeConfig(wanted)))
-  } catch (thrown) {
-    if (!(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
-  }
-  const { stoppedPeerConfig } = await import('@instar/node')
-  const directory = dataDirectoryOf(options, io)
-  return asPeerUser(directory, () => stoppedPeerConfig(directory, wanted))
 }
 
 /** Validates configuration names. The error omits an invalid name, because it is often a secret typed in the wrong place. */

@@ -56,8 +56,12 @@ export async function readTrust(client: ControlClient, nowMs: number): Promise<R
 
 /** Like {@link readTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
 export async function readAnyTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
+  return toReadTrust(await readTrustState(client), nowMs)
+}
+
+/** Parses the versions in verified trust documents. @throws InstarError NotTrusted if a descriptor cannot be read */
+export async function toReadTrust(state: TrustState, nowMs: number): Promise<ReadTrust> {
   const { explainTrust, freshUntilMs, trustedUpgrades } = await import('@instar/signer')
-  const state = await readTrustState(client)
   const upgrades = trustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
     const descriptor = parseDescriptorOrOutline(descriptorBytes)
     if (descriptor.verdict !== 'accept')

@@ -72,12 +72,39 @@ export function grantsOf(program: WithContainers = {}, which: 'all' | 'outside' 
   })
 }
 
+/** A part of the machine that one process may use. */
+export interface Grant {
+  readonly process: string
+  /** `network`, a capability, or the path of a device. */
+  readonly permission: string
+}
+
+/** Splits the name of a grant. Undefined if the name is that of another value. */
+export function toGrant(name: string): Grant | undefined {
+  const [, process, permission] = grantPattern.exec(name) ?? []
+  return process === undefined || permission === undefined ? undefined : { process, permission }
+}
+
+/** Returns the command lines that give these grants, one for each process. */
+export function toGrantCommands(grants: readonly Grant[]): string[] {
+  return [...new Set(grants.map(each => each.process))].map(process => {
+    const permissions = grants.filter(each => each.process === process).map(each => each.permission)
+    return `instar service grant add ${process} ${permissions.join(' ')}`
+  })
+}
+
+/** Returns the command line that gives the grant or sets the value with this name. */
+export function toConfigCommand(name: string): string {
+  const grant = toGrant(name)
+  return grant === undefined ? `instar service config --set ${name}` : toGrantCommands([grant]).join()
+}
+
 /** Says what a grant allows, as in "lets web use …". Undefined if the name is that of another value. */
 export function grantWords(name: string): string | undefined {
   const [, process, request] = grantPattern.exec(name) ?? []
   if (request === undefined) return undefined
-  if (request === 'network') return `lets ${process} open and reach all ports of this machine, also on its loopback`
+  if (request === 'network') return `lets ${process} open and reach all ports of this machine (also on its loopback)`
   if (request.startsWith('/')) return `lets ${process} read and write ${request}`
-  const reach = request === 'SYS_ADMIN' ? ', with which it can WRITE to read-only mounts' : ' inside its container'
+  const reach = request === 'SYS_ADMIN' ? ' (with which it can WRITE to read-only mounts)' : ' inside its container'
   return `gives ${process} the capability ${request}${reach}`
 }

@@ -1,0 +1,86 @@
+import type { Command } from '../command.js'
+import { addDryRunOption, type PeerOptions } from '../options/global.js'
+import { describeScope, planMount, planUnmount } from '../settings/mounts.js'
+import {
+  addSettingOptions,
+  applySetting,
+  loadSettings,
+  maybeLoadReleases,
+  type SettingOptions
+} from '../settings/peer-settings.js'
+import { toMachinePath } from '../settings/stored-names.js'
+
+interface MountOptions extends SettingOptions {
+  readonly process?: string
+  readonly writable?: true
+}
+
+/** Adds `instar service mount`. */
+export function addMountCommands(service: Command): void {
+  const mount = service
+    .command('mount')
+    .description('show files and folders of this machine to the program')
+    .helpCommand(false)
+  for (const add of [addMountList, addMountAdd, addMountRemove]) add(mount)
+}
+
+function addMountList(mount: Command): void {
+  mount
+    .command('list')
+    .summary('list the mounts that you have added')
+    .description(
+      'Lists the mounts that you have added. For the folders that a release declares, run instar service volume list. The peer may be running or stopped.'
+    )
+    .examples('instar service mount list')
+    .run(async (io, options: PeerOptions) => {
+      const { mounts } = await loadSettings(io, options)
+      const rows = mounts.map(each => [
+        each.source,
+        each.target,
+        each.process ?? '(all)',
+        each.isWritable ? 'writable' : 'read-only'
+      ])
+      io.result({ mounts }, () =>
+        rows.length === 0 ? 'You have added no mount.' : io.table(['SOURCE', 'TARGET', 'PROCESS', 'ACCESS'], rows)
+      )
+    })
+}
+
+function addMountAdd(mount: Command): void {
+  const command = mount
+    .command('add')
+    .argument('<source>', 'the absolute path of an existing file or folder of this machine')
+    .argument('<target>', 'the absolute path at which the program sees it')
+    .summary('show a file or folder to the program')
+    .description(
+      "Shows a file or folder to the program, and restarts the processes that get it. The mount replaces your earlier one with the same target and process. It lasts through upgrades, but rollbacks and backups omit its files. The source must not overlap with the peer's directory, volumes or keys. To undo it, run instar service mount remove.\n\nUnder systemd, run sudo instar peer start, once you have added a writable mount. For a source below /home, stop the peer first."
+    )
+    .option('--process <name>', 'show it only to this process (default: all)')
+    .option('--writable', 'let the program change the files (default: read-only)')
+    .examples(
+      'instar service mount add /srv/photos /photos',
+      'instar service mount add /srv/exports /exports --process worker --writable'
+    )
+  addSettingOptions(command).run(async (io, path: string, target: string, options: MountOptions) => {
+    const { process, writable: isWritable = false } = options
+    const source = toMachinePath(path, io.cwd)
+    const { mounts } = await loadSettings(io, options)
+    const change = planMount(await maybeLoadReleases(io, options), mounts, { source, target, process, isWritable })
+    const access = isWritable ? 'writable' : 'read-only'
+    await applySetting(io, options, change, `mounts ${source} at ${target}, ${access} ${describeScope(process)}`)
+  })
+}
+
+function addMountRemove(mount: Command): void {
+  const command = mount
+    .command('remove')
+    .argument('<target>', 'the path at which the program sees the mount')
+    .summary('remove a mount, and leave its files')
+    .description('Removes a mount, and restarts the processes that had it. The files stay on this machine.')
+    .option('--process <name>', 'the process for which you have added the mount')
+    .examples('instar service mount remove /photos', 'instar service mount remove /exports --process worker')
+  addDryRunOption(command).run(async (io, target: string, options: MountOptions) => {
+    const change = planUnmount((await loadSettings(io, options)).mounts, target, options.process)
+    await applySetting(io, options, change, `no longer mounts ${target} ${describeScope(options.process)}`)
+  })
+}

@@ -1,0 +1,31 @@
+import { unlessCode } from '@instar/core'
+import type { ConfigChange, ConfigReport } from '@instar/node/control'
+import type { Io } from '../io.js'
+import { confirm, type ConfirmOptions } from '../options/confirm.js'
+import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import { asPeerUser } from '../options/installed-peer.js'
+import { withPeer } from './connect.js'
+
+/** Reads or changes a peer's configuration. Uses the control API if the peer is running, and its data directory otherwise. */
+export async function requestConfig(io: Io, options: PeerOptions, wanted?: ConfigChange): Promise<ConfigReport> {
+  const report = await withPeer(options, io, client =>
+    wanted === undefined ? client.config() : client.changeConfig(wanted)
+  ).catch(unlessCode('PeerNotRunning'))
+  if (report !== undefined) return report
+  const { stoppedPeerConfig } = await import('@instar/node')
+  const directory = dataDirectoryOf(options, io)
+  return asPeerUser(directory, () => stoppedPeerConfig(directory, wanted))
+}
+
+/** Makes a change, or only checks it in a dry run. Asks before it marks a volume as kept. */
+export async function changeConfig(
+  io: Io,
+  options: PeerOptions & ConfirmOptions,
+  wanted: ConfigChange
+): Promise<ConfigReport> {
+  for (const volume of Object.keys(wanted.set ?? {}).flatMap(name => /^kept\.(.+)/.exec(name)?.[1] ?? [])) {
+    io.line(io.style('yellow', `Rollbacks and backups OMIT a kept volume. You must back up ${volume} yourself.`))
+    await confirm('Mark the volume as kept?', options, io)
+  }
+  return requestConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
+}

@@ -1,0 +1,51 @@
+// A grant is stored as the value `grant.<process>.<permission>=yes`.
+
+import { grantsOf, grantWords, InstarError, toGrant, type Grant, type Program } from '@instar/core'
+import type { ConfigChange } from '@instar/node/control'
+import { assertDeclared, assertProcess, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
+import type { SettingValues } from './stored-names.js'
+
+interface ListedGrant extends Grant {
+  readonly isGranted: boolean
+  /** The versions that do not start without the grant. */
+  readonly requestedBy: readonly number[]
+  readonly effect: string | undefined
+}
+
+/** Lists the permissions that releases request, and then the further ones that the operator has granted. */
+export function listGrants(releases: readonly ProgramRelease[], values: SettingValues): ListedGrant[] {
+  return [...new Set([...collectNames(releases, grantsOf), ...Object.keys(values)])].flatMap(name => {
+    const grant = toGrant(name)
+    if (grant === undefined) return []
+    const requestedBy = releases.filter(each => grantsOf(each.program).includes(name)).map(each => each.version)
+    return { ...grant, isGranted: name in values, requestedBy, effect: grantWords(name) }
+  })
+}
+
+/** Returns the change that grants permissions to a process. @throws InstarError BadInput */
+export function planGrant(releases: KnownReleases, process: string, permissions: readonly string[]): ConfigChange {
+  assertProcess(releases, process)
+  const requestsIn = (program: Program): string[] =>
+    grantsOf(program)
+      .map(toGrant)
+      .flatMap(each => (each?.process === process ? each.permission : []))
+  for (const permission of permissions) {
+    assertDeclared(releases, requestsIn, permission, `No release requests ${permission} for ${process}`)
+    if (toGrant(`grant.${process}.${permission}`)?.permission !== permission)
+      throw new InstarError(
+        'BadInput',
+        `${permission} is no permission: write network, a capability such as NET_ADMIN, or a device such as /dev/dri.`
+      )
+  }
+  return { set: Object.fromEntries(permissions.map(each => [`grant.${process}.${each}`, 'yes'])) }
+}
+
+/** Returns the change that withdraws permissions from a process. @throws InstarError BadInput */
+export function planWithdrawal(values: SettingValues, process: string, permissions: readonly string[]): ConfigChange {
+  const missing = permissions.find(each => !(`grant.${process}.${each}` in values))
+  if (missing === undefined) return { unset: permissions.map(each => `grant.${process}.${each}`) }
+  throw new InstarError(
+    'BadInput',
+    `This peer has not granted ${missing} to ${process}: instar service grant list shows the grants.`
+  )
+}

@@ -1,0 +1,77 @@
+// A mount is stored as the value `mount.[<process>.]<label>=<source>:<target>[:rw]`. The commands identify a mount by its target and its
+// process, and choose the label themselves.
+
+import { basename, isAbsolute, resolve } from 'node:path'
+import { InstarError } from '@instar/core'
+import type { StoredMount } from '@instar/node'
+import type { ConfigChange } from '@instar/node/control'
+import { assertHasProgram, assertProcess, type KnownReleases } from './releases.js'
+
+/** Returns the change that adds a mount, or replaces the one with its target and process. The peer checks the source. @throws InstarError BadInput */
+export function planMount(
+  releases: KnownReleases,
+  mounts: readonly StoredMount[],
+  wanted: Omit<StoredMount, 'name'>
+): ConfigChange {
+  const { source, process, isWritable } = wanted
+  const target = toTarget(wanted.target)
+  const withColon = [source, target].find(path => path.includes(':'))
+  if (withColon !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `The path ${withColon} has a colon: give two paths without one, and add --writable to allow writes.`
+    )
+  if (process === undefined) assertHasProgram(releases)
+  else assertProcess(releases, process)
+
+  const atTarget = mounts.filter(each => each.target === target)
+  const rival = atTarget.find(each => (each.process === undefined) !== (process === undefined))
+  if (rival !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `${target} has a mount ${describeScope(rival.process)} already: choose another path, or first run ${toRemoveCommand(rival)}.`
+    )
+  const [name = chooseName(mounts, target, process), ...unset] = atTarget
+    .filter(each => each.process === process)
+    .map(each => each.name)
+  return { set: { [name]: `${source}:${target}${isWritable ? ':rw' : ''}` }, unset }
+}
+
+/** Returns the change that removes a mount. @throws InstarError BadInput */
+export function planUnmount(mounts: readonly StoredMount[], path: string, process: string | undefined): ConfigChange {
+  const target = toTarget(path)
+  const unset = mounts.filter(each => each.target === target && each.process === process).map(each => each.name)
+  if (unset.length > 0) return { unset }
+  const similar = mounts.find(each => each.target === target || each.source === target)
+  const remedy = similar
+    ? `for the mount of ${similar.source}, run ${toRemoveCommand(similar)}`
+    : 'instar service mount list shows the mounts'
+  throw new InstarError('BadInput', `This peer has no mount at ${target} ${describeScope(process)}: ${remedy}.`)
+}
+
+/** Says which processes get a mount, as in "for web". */
+export function describeScope(process: string | undefined): string {
+  return `for ${process ?? 'all processes'}`
+}
+
+function toRemoveCommand({ target, process }: StoredMount): string {
+  const word = /^[\w/.-]+$/.test(target) ? target : `'${target.replaceAll("'", String.raw`'\''`)}'`
+  return `instar service mount remove ${word}${process === undefined ? '' : ` --process ${process}`}`
+}
+
+function toTarget(path: string): string {
+  if (isAbsolute(path) && resolve(path) !== '/') return resolve(path)
+  throw new InstarError(
+    'BadInput',
+    `${path} cannot be the target of a mount: write an absolute path below /, such as /photos.`
+  )
+}
+
+function chooseName(mounts: readonly StoredMount[], target: string, process: string | undefined): string {
+  const label = /[A-Za-z]\w{0,49}/.exec(basename(target))?.[0] ?? 'path'
+  const first = process === undefined ? `mount.${label}` : `mount.${process}.${label}`
+  for (let count = 1; ; count++) {
+    const name = count === 1 ? first : `${first}_${count}`
+    if (mounts.every(each => each.name !== name)) return name
+  }
+}

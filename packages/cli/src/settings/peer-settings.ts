@@ -1,0 +1,71 @@
+// The commands for a program's settings store ordinary configuration values. So they need no routes of their own, and also work with a
+// peer of Instar 0.4.0. This file has their I/O, and the rest of the folder is pure.
+
+import { noClass, unlessCode } from '@instar/core'
+import type { PeerPosition, ProgramSettings } from '@instar/node'
+import type { ConfigChange } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { changeConfig } from '../control/change-config.js'
+import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import type { Io } from '../io.js'
+import type { ConfirmOptions } from '../options/confirm.js'
+import { addDryRunOption, dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import { asPeerUser } from '../options/installed-peer.js'
+import { readTrustState, toReadTrust } from '../trust/read-trust.js'
+import { selectReleases, type KnownReleases, type ProgramRelease } from './releases.js'
+
+/** The options of a command that changes a setting. */
+export interface SettingOptions extends PeerOptions, ConfirmOptions {
+  readonly inAdvance?: true
+}
+
+/** Adds `--in-advance` and `--dry-run`. */
+export function addSettingOptions(command: Command): Command {
+  return addDryRunOption(command.option('--in-advance', 'accept names that only a future release will have'))
+}
+
+/** Reads the settings from the peer's directory, because the control API never returns a value. */
+export async function loadSettings(io: Io, options: PeerOptions): Promise<ProgramSettings> {
+  // This request explains the problem to a user who may not control the peer.
+  await withPeer(options, io, client => client.config()).catch(unlessCode('PeerNotRunning'))
+  const { loadProgramSettings } = await import('@instar/node')
+  const directory = dataDirectoryOf(options, io)
+  return asPeerUser(directory, () => loadProgramSettings(directory))
+}
+
+/** Lists the programs of a running or stopped peer. */
+export async function loadReleases(io: Io, options: PeerOptions): Promise<ProgramRelease[]> {
+  let found = await withPeer(options, io, requestReleases).catch(unlessCode('PeerNotRunning'))
+  if (found === undefined) {
+    const { loadStoredReleases } = await import('@instar/node')
+    const directory = dataDirectoryOf(options, io)
+    found = await asPeerUser(directory, () => loadStoredReleases(directory))
+  }
+  return found === undefined ? [] : selectReleases((await toReadTrust(found.trusted, io.now())).log, found.position)
+}
+
+/** Like {@link loadReleases}, but reads nothing with `--in-advance`. */
+export async function maybeLoadReleases(io: Io, options: SettingOptions): Promise<KnownReleases> {
+  return options.inAdvance ? 'unchecked' : loadReleases(io, options)
+}
+
+/** Makes a change, and prints the result. @param effect continues the sentence "This peer …" */
+export async function applySetting(
+  io: Io,
+  options: SettingOptions,
+  change: ConfigChange,
+  effect: string
+): Promise<void> {
+  const report = await changeConfig(io, options, change)
+  io.result(report, () =>
+    options.dryRun ? `Dry run: with this change, the peer ${effect}.` : [`This peer ${effect}.`, report.pending ?? []]
+  )
+}
+
+async function requestReleases(client: ControlClient) {
+  const { joined, class: className, channel, running, floor } = await client.status()
+  const position: PeerPosition =
+    joined || className === noClass ? { className, channel, running: running.version, floor } : { channel }
+  return { trusted: await readTrustState(client), position }
+}

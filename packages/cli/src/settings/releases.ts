@@ -1,0 +1,72 @@
+import {
+  classesAt,
+  classNameAt,
+  findLineage,
+  InstarError,
+  processesOf,
+  processNamePattern,
+  stableChannel,
+  upgradePathOf,
+  type Program,
+  type VersionLog
+} from '@instar/core'
+import type { PeerPosition } from '@instar/node'
+
+/** A program that the peer runs, will run, or may roll back to. */
+export interface ProgramRelease {
+  readonly version: number
+  readonly program: Program
+}
+
+/** The releases that must have the names in a change. With `--in-advance`, the names are not checked. */
+export type KnownReleases = readonly ProgramRelease[] | 'unchecked'
+
+/** Lists the programs that a peer's settings apply to, oldest first. A version that leaves the program unchanged is omitted. */
+export function selectReleases(log: VersionLog, position: PeerPosition): ProgramRelease[] {
+  const { className, channel = stableChannel, running = 0, floor = running } = position
+  const lineage = className === undefined ? undefined : findLineage(log, className)
+  const versions = [floor, running, ...upgradePathOf(log, channel, running)].filter(each => each <= log.length)
+  const releases = versions.flatMap(version =>
+    [...classesAt(log, version)]
+      .filter(([name]) => className === undefined || name === (lineage && classNameAt(log, lineage, version)))
+      .flatMap(([, { program }]) => (program === undefined ? [] : { version, program }))
+  )
+  return releases.filter((each, i) => releases.findIndex(({ program }) => program === each.program) === i)
+}
+
+/** Returns each name that any release has, once. */
+export function collectNames(releases: readonly ProgramRelease[], namesIn: (program: Program) => string[]): string[] {
+  return [...new Set(releases.flatMap(({ program }) => namesIn(program)))]
+}
+
+/** @throws InstarError BadInput if the peer has no program */
+export function assertHasProgram(releases: KnownReleases): void {
+  if (releases === 'unchecked' || releases.length > 0) return
+  throw new InstarError(
+    'BadInput',
+    'This setting is only for programs, and this peer knows none that it could run: add --in-advance if it has yet to receive one.'
+  )
+}
+
+/** @param flaw the start of the error message @throws InstarError BadInput if no release has this name */
+export function assertDeclared(
+  releases: KnownReleases,
+  namesIn: (program: Program) => string[],
+  name: string,
+  flaw: string
+): void {
+  if (releases === 'unchecked') return
+  assertHasProgram(releases)
+  const names = collectNames(releases, namesIn)
+  if (names.includes(name)) return
+  const choose = names.length === 0 ? '' : `choose from ${names.join(', ')}, or `
+  throw new InstarError('BadInput', `${flaw}: ${choose}add --in-advance if it is for a future release.`)
+}
+
+/** @throws InstarError BadInput if no release has this process */
+export function assertProcess(releases: KnownReleases, process: string): void {
+  const namesIn = (program: Program): string[] => processesOf(program).map(each => each.name)
+  assertDeclared(releases, namesIn, process, `The program has no process ${process}`)
+  if (!processNamePattern.test(process))
+    throw new InstarError('BadInput', `No process can have the name ${process}: write a host name such as worker.`)
+}

@@ -1,0 +1,30 @@
+import { isAbsolute, resolve } from 'node:path'
+import { InstarError } from '@instar/core'
+import type { ProgramSettings } from '@instar/node'
+import { configNamePattern } from '@instar/node/control'
+
+/** The stored values that are no secrets, by their names. */
+export type SettingValues = ProgramSettings['values']
+
+/** Lists the volumes or endpoints that have a value with one of these prefixes. */
+export function listNamesAfter(prefixes: readonly string[], values: SettingValues): string[] {
+  return Object.keys(values).flatMap(key => {
+    const [prefix = '', name = ''] = key.split('.')
+    return prefixes.includes(prefix) ? name : []
+  })
+}
+
+/** Returns the name of the value for a volume or an endpoint. @throws InstarError BadInput if a peer could not read that name */
+export function toValueName(prefix: string, name: string): string {
+  if (configNamePattern.test(`${prefix}.${name}`)) return `${prefix}.${name}`
+  throw new InstarError(
+    'BadInput',
+    `No release can declare ${name}: write a letter, and then letters, digits or underscores.`
+  )
+}
+
+/** Normalises a path of this machine. @throws InstarError BadInput if it is relative */
+export function toMachinePath(path: string, cwd: string): string {
+  if (isAbsolute(path)) return resolve(path)
+  throw new InstarError('BadInput', `${path} is a relative path: write the whole path, such as ${resolve(cwd, path)}.`)
+}

@@ -1,0 +1,96 @@
+// The operator's choices for a folder volume are stored as the values `kept.<volume>=yes` and `folder.<volume>=<path>`.
+
+import { join } from 'node:path'
+import { databasesOf, foldersOf, InstarError } from '@instar/core'
+import type { ConfigChange } from '@instar/node/control'
+import { assertDeclared, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
+import { listNamesAfter, toValueName, type SettingValues } from './stored-names.js'
+
+interface ListedVolume {
+  readonly name: string
+  readonly kind: string
+  /** The versions that have the volume. Empty if only the operator has named it. */
+  readonly declaredBy: readonly number[]
+  readonly isKeptByOperator: boolean
+  /** The versions that declare the volume as kept. */
+  readonly keptByVersions: readonly number[]
+  /** Undefined for a database, whose address is a secret. */
+  readonly folder: string | undefined
+}
+
+/** Lists the volumes of the releases, and then those that only the operator has named. @param directory where unbound volumes lie */
+export function listVolumes(
+  releases: readonly ProgramRelease[],
+  values: SettingValues,
+  directory: string
+): ListedVolume[] {
+  const declared = collectNames(releases, ({ volumes = {} }) => Object.keys(volumes))
+  return [...new Set([...declared, ...listNamesAfter(['kept', 'folder'], values)])].map(name => {
+    const declaring = releases.filter(({ program }) => Object.hasOwn(program.volumes ?? {}, name))
+    const kind = declaring[0]?.program.volumes?.[name]?.kind ?? 'folder'
+    return {
+      name,
+      kind,
+      declaredBy: declaring.map(each => each.version),
+      isKeptByOperator: `kept.${name}` in values,
+      keptByVersions: listKeepingVersions(releases, name),
+      folder: kind === 'folder' ? (values[`folder.${name}`] ?? join(directory, name, 'data')) : undefined
+    }
+  })
+}
+
+/** Lists the versions that declare a volume as kept. */
+export function listKeepingVersions(releases: readonly ProgramRelease[], name: string): number[] {
+  return releases
+    .filter(({ program }) => foldersOf(program).includes(name) && !foldersOf(program, 'rolled back').includes(name))
+    .map(each => each.version)
+}
+
+/** Returns the change that marks a volume as kept. @throws InstarError BadInput */
+export function planKeep(releases: KnownReleases, name: string): ConfigChange {
+  if (name === 'data') throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
+  assertFolderVolume(releases, name)
+  return { set: { [toValueName('kept', name)]: 'yes' } }
+}
+
+/** Returns the change that removes the operator's mark. @throws InstarError BadInput */
+export function planUnkeep(releases: readonly ProgramRelease[], values: SettingValues, name: string): ConfigChange {
+  if (`kept.${name}` in values) return { unset: [`kept.${name}`] }
+  const [version] = listKeepingVersions(releases, name)
+  throw new InstarError(
+    'BadInput',
+    version === undefined
+      ? `This peer keeps no volume ${name}: instar service volume list shows the kept ones.`
+      : `Version ${version} itself declares ${name} as kept: ask its authors for a release with --volume ${name}:folder.`
+  )
+}
+
+/** Returns the change that binds a volume to a folder. The peer checks the folder. @throws InstarError BadInput */
+export function planVolumeBinding(releases: KnownReleases, name: string, folder: string): ConfigChange {
+  if (name === 'data')
+    throw new InstarError(
+      'BadInput',
+      'The data folder never moves: choose it with --adopt when you create or join a network.'
+    )
+  assertFolderVolume(releases, name)
+  return { set: { [toValueName('folder', name)]: folder } }
+}
+
+/** Returns the change that puts a volume into the peer's directory again. @throws InstarError BadInput */
+export function planVolumeUnbinding(values: SettingValues, name: string): ConfigChange {
+  if (`folder.${name}` in values) return { unset: [`folder.${name}`] }
+  throw new InstarError(
+    'BadInput',
+    `This peer has bound no volume ${name} to a folder: instar service volume list shows the folders.`
+  )
+}
+
+function assertFolderVolume(releases: KnownReleases, name: string): void {
+  if (releases === 'unchecked' || collectNames(releases, foldersOf).includes(name)) return
+  if (releases.some(({ program }) => databasesOf(program).some(([each]) => each === name)))
+    throw new InstarError(
+      'BadInput',
+      `The volume ${name} is a database: bind it as own or shared with instar service config --set database.${name}.`
+    )
+  assertDeclared(releases, foldersOf, name, `The program has no volume ${name}`)
+}
