@@ -122,13 +122,15 @@ test(
     writeStack(author, { web: { ...web, cap_add: ['NET_ADMIN', 'CHOWN'] }, probe })
     await author.succeed(`release compose.yaml ${quickly} --no-wait`)
     expect(await author.fail(2, 'service config --set grant.probe.network=no')).toContain('can only be yes')
-    for (const grant of ['web.NET_ADMIN', 'probe.network', 'probe./dev/zero']) {
+    expect(await author.succeed('service grant list')).toMatch(/probe +\/dev\/zero +no +v2/)
+    for (const grant of ['web NET_ADMIN', 'probe network', 'probe /dev/zero']) {
       await expect
         .poll(async () => (await peer.status()).problems.join(), patience)
-        .toContain(`grant.${grant}=yes, which `)
-      await author.succeed(`service config --set grant.${grant}=yes`)
+        .toContain(`instar service grant add ${grant}`)
+      await author.succeed(`service grant add ${grant}`)
     }
     await runs(peer, 2)
+    expect(await author.fail(2, 'service grant remove probe network')).toContain('first run `instar peer stop`')
     expect(await sh(peer, `${addLink}; cat /data/net`)).toBe(`added\n${readlinkSync('/proc/self/ns/net')}`)
     expect(await author.succeed(`release compose.yaml ${quickly}`)).toContain('The rehearsal was skipped')
   }

@@ -111,7 +111,7 @@ export const errorCodes = [
   'AccessDenied',
   /**
    * The service needs a configuration value that is missing or invalid at this peer.
-   * @fix Set the value with `instar service config --set`.
+   * @fix Set the value with `instar service config --set`, or give the grant with `instar service grant add`.
    */
   'ConfigNeeded',
   /**

@@ -275,9 +275,9 @@ const advice: Readonly<Record<string, string>> = {
   volumes_from: 'name the volumes under `volumes`',
   pre_start: runOnce,
   post_start: runOnce,
-  external: 'remove it; operators bind a volume to their folder with `instar service config`',
-  driver: 'remove it; operators bind a volume to their folder with `instar service config`',
-  driver_opts: 'remove it; operators bind a volume to their folder with `instar service config`'
+  external: 'remove it; operators bind a volume to their folder with `instar service volume bind`',
+  driver: 'remove it; operators bind a volume to their folder with `instar service volume bind`',
+  driver_opts: 'remove it; operators bind a volume to their folder with `instar service volume bind`'
 }
 
 /** Returns the keys that peers ignore, each once. @throws Error that names all other keys which a release cannot use */

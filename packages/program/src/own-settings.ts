@@ -1,4 +1,4 @@
-// What an operator adds to a release with `instar service config`:
+// What an operator adds to a release with `instar service config` and `instar service mount`, as the peer stores it:
 //
 //   NAME, env.<process>.NAME                              a variable for all processes, or for one
 //   mount.<name>, mount.<process>.<name>=/from:/to[:rw]   a further file or folder
@@ -52,7 +52,7 @@ export function ownMountsOf(values: ConfigValues, process?: string): OwnMount[] 
       return { name, from: resolve(from), to: resolve(to), isWritable: access === 'rw' }
     throw new InstarError(
       'BadInput',
-      `${name} must be two absolute paths, as in /srv/photos:/photos. Add :rw to allow writes.`
+      `${name} must be two absolute paths: set it with \`instar service mount add <source> <target>\`.`
     )
   })
 }
@@ -92,13 +92,17 @@ export async function assertMountsFit(
   values: ConfigValues
 ): Promise<void> {
   const [first] = job.launcher.sandbox === undefined ? ownMountsOf(values) : []
-  if (first) throw new InstarError('BadInput', `${first.name} needs the sandbox, which this peer lacks: leave it out.`)
+  if (first)
+    throw new InstarError(
+      'BadInput',
+      `The mount at ${first.to} needs the sandbox, which this peer lacks: leave it out.`
+    )
   for (const process of processesOf(job.program).filter(each => each.image))
-    for (const { name, from, to } of ownMountsOf(values, process.name)) {
+    for (const { from, to } of ownMountsOf(values, process.name)) {
       const root = await job.folderOf(process.bundle)
       const paths = [from, root + resolveInRoot(root, to)].filter(each => existsSync(each))
       const [own, covered = own] = paths.map(each => (statSync(each).isDirectory() ? 'folder' : 'file'))
-      const words = `${name} names a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`
+      const words = `${from} is a ${own}, but ${to} is a ${covered} in ${process.name}: choose another path.`
       if (own !== covered) throw new InstarError('BadInput', words)
     }
 }

@@ -5,6 +5,7 @@ import {
   processesOf,
   raiseWords,
   requiredConfigOf,
+  toConfigCommand,
   stopMsDefault,
   type HostPlan,
   type ProcessPlan,
@@ -205,7 +206,7 @@ async function toCommand(
   if (missing !== undefined)
     throw new InstarError(
       'ConfigNeeded',
-      `${missing} is not set for version ${version}: use \`instar service config --set ${missing}\`.`
+      `${missing} is not set for version ${version}: use \`${toConfigCommand(missing)}\`.`
     )
   const members = await viewOfMembers(job)
   const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)

@@ -98,7 +98,8 @@ function furtherMountsOf({ process, values, volumes, launcher }: Place) {
   const mounts = ownMountsOf(values, process.name)
   for (const each of mounts) {
     const flaw = flawOfMount(each, values, volumes?.closedFolders() ?? [], launcher.sandbox?.write)
-    if (flaw !== undefined) throw new InstarError('ProcessNotStarted', `${each.name} cannot be used, because ${flaw}.`)
+    if (flaw !== undefined)
+      throw new InstarError('ProcessNotStarted', `The mount at ${each.to} cannot be used, because ${flaw}.`)
   }
   const zone = process.image?.container && machineZone()
   return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts

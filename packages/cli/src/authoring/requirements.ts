@@ -8,6 +8,7 @@ import {
   requiredConfigOf,
   sizeWords,
   sourceVersionOf,
+  toConfigCommand,
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
@@ -31,8 +32,8 @@ function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   return [
     ...[...config, ...requiredConfigOf(program)].map(name =>
       grantWords(name) === undefined
-        ? `the value ${name} (instar service config --set ${name})`
-        : `a grant that ${grantWords(name)} (instar service config --set ${name}=yes)`
+        ? `the value ${name} (${toConfigCommand(name)})`
+        : `a grant that ${grantWords(name)} (${toConfigCommand(name)})`
     ),
     ...endpointsOf(program ?? {}).map(({ port }) =>
       port === undefined || isPrivate ? undefined : `the free port ${port}`

@@ -10,6 +10,8 @@ import {
   InstarError,
   messageOf,
   requiredConfigOf,
+  toGrant,
+  toGrantCommands,
   unlessCode
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -107,14 +109,14 @@ async function askForValues(
 ): Promise<void> {
   const names = [...missing, ...refused]
   for (const name of refused) io.err(`The value of ${name} is not valid for this service.`)
-  const waits = `The peer is installed, but its service needs the values ${names.join(', ')}: write NAME=value lines into a private file, and run \`sudo instar service config --file <path>\`.`
+  const waits = describeNeeds(names)
   if (!io.canAsk) throw new InstarError('BadInput', waits)
   io.err('The service needs these values. Your input is not shown.')
   const values: Record<string, string> = {}
   for (const name of names) {
     const form = name.startsWith('database.') ? ' (such as own:postgresql://user:password@host/name)' : ''
     const allowed = grantWords(name)
-    if (allowed !== undefined) await confirm(`${name} ${allowed}. Grant it?`, {}, io, waits)
+    if (allowed !== undefined) await confirm(`The service needs a grant that ${allowed}. Grant it?`, {}, io, waits)
     const value = allowed ? 'yes' : await io.askSecret(`${name}${form}: `).catch(unlessCode('Stopped'))
     if (!value) throw new InstarError('BadInput', waits)
     values[name] = value
@@ -124,6 +126,18 @@ async function askForValues(
     // The values are still missing, so the caller asks again.
     io.err(messageOf(thrown))
   })
+}
+
+/** Tells the operator of an installed peer how to give the values and grants with these names. */
+export function describeNeeds(names: readonly string[]): string {
+  const values = names.filter(name => toGrant(name) === undefined)
+  const commands = toGrantCommands(names.flatMap(name => toGrant(name) ?? [])).map(each => `\`sudo ${each}\``)
+  const needs = [
+    values.length > 0 &&
+      `the values ${values.join(', ')}: write NAME=value lines into a private file, and run \`sudo instar service config --file <path>\``,
+    commands.length > 0 && `grants: run ${commands.join(' and ')}`
+  ]
+  return `The peer is installed, but its service needs ${needs.filter(Boolean).join('. It also needs ')}.`
 }
 
 /** Prints each problem once, if it lasts. */

@@ -1,6 +1,7 @@
 // The table of all reasons for which a version does not advance at a peer, with their words and their remedies (promise C).
 // A new kind of wait needs a row here, and a condition in `problems.ts`.
 
+import { grantsOf } from '../descriptor/container.js'
 import { comparePhases, phaseWords, type Phase } from '../phase.js'
 import { wholeWords, type Words } from '../reason.js'
 import { namePeers } from '../state/gate.js'
@@ -71,6 +72,11 @@ const decide = (it: Case) => [
 ]
 const keeps = { approve: 'This peer keeps the version, and turns off the health checks of its trial.' }
 
+function listRequests({ log, version }: Case, words: string): Choice | false {
+  const classes = log[version - 1]?.descriptor.classes ?? []
+  return classes.some(each => grantsOf(each.program).length > 0) && run(words, 'service grant list')
+}
+
 function endPause(it: Case, repair: Choice): Sentences {
   if (it.stop === 'reverted') return [['the version is reverted, and the next release supersedes it']]
   return [[repair, it.revert(), it.resume()]]
@@ -104,8 +110,16 @@ const waits = {
     blocks: true,
     says: it => `${it.name} waits for its configuration: ${it.why}`,
     // The cause names the command with the missing value.
-    remedy: () => [[run('the peer then goes on by itself', 'service config --set <name>')]],
-    forAuthors: () => [[run('set the values there with %', 'service config --set <name>')]]
+    remedy: it => [
+      [run('the peer then goes on by itself', 'service config --set <name>')],
+      [listRequests(it, '% shows the requested grants')]
+    ],
+    forAuthors: it => [
+      [
+        run('set the values there with %', 'service config --set <name>'),
+        listRequests(it, 'give the grants that % shows there')
+      ]
+    ]
   },
   download: {
     blocks: true,

@@ -40,7 +40,7 @@ export async function assertRoomFor(entries: readonly Entry[], from: string, to:
   await noLinks.remove(probe)
   if (canClone && free >= spare) return
   // A rollback leaves no spare room, and must not omit a volume.
-  const orKeep = ', or mark a volume of media as kept with `instar service config --set kept.<volume>=yes`'
+  const orKeep = ', or mark a volume of media as kept with `instar service volume keep <volume>`'
   throw new InstarError(
     'DiskFull',
     `A copy of ${from} needs ${sizeWords(needed)}, but the disk that holds ${to} has ${sizeWords(free)} free: free some space${spare === 0 ? '' : orKeep}.`,

@@ -140,7 +140,8 @@ export class FolderVolumes {
     const present = this.#config()
     for (const name of namesIn({ ...present, ...values })) {
       const flaw = values[prefix + name] === present[prefix + name] ? undefined : this.#flawOf(name, values)
-      if (flaw !== undefined) throw new InstarError('BadInput', `${prefix}${name} was not changed, because ${flaw}.`)
+      if (flaw !== undefined)
+        throw new InstarError('BadInput', `The folder of the volume ${name} was not changed, because ${flaw}.`)
     }
   }
 
@@ -383,7 +384,7 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
   } catch (error) {
     if (errorCodeOf(error) === 'EACCES' && isSubordinateId(statSync(folder).uid)) return undefined
     return errorCodeOf(error) === 'EROFS'
-      ? `${folder} is read-only for the peer: under systemd, stop the peer, set the value, and run \`sudo instar peer start\``
+      ? `${folder} is read-only for the peer: under systemd, stop the peer, bind the volume, and run \`sudo instar peer start\``
       : `the peer's user may not change ${folder}: give it to that user with chown, or with \`instar service shift-ids\` if Docker has used it`
   }
 }

@@ -1,4 +1,12 @@
-import { grantWords, InstarError, requiredConfigOf, type HostPlan, type ObjectPlan } from '@instar/core'
+import {
+  grantWords,
+  InstarError,
+  requiredConfigOf,
+  toGrant,
+  toGrantCommands,
+  type HostPlan,
+  type ObjectPlan
+} from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { ConfigValues } from '../definition/config.js'
 import { requiring } from '../definition/define-program.js'
@@ -65,10 +73,15 @@ export class Configs {
   }
 
   /** @throws InstarError ConfigNeeded */
-  assertFits(code: Configured): void {
-    const flaw = this.flawIn(code)
-    if (flaw !== undefined)
-      throw new InstarError('ConfigNeeded', `${flaw}: use \`instar service config --set <name>\`.`)
+  assertFits({ object, past, future, old }: Configured): void {
+    const code = [object, ...past, ...future, old].find(each => each && this.flawFor(each) !== undefined)
+    if (code?.config === undefined) return
+    const grants = (this.#validate(code.config).issues ?? []).map(issue => toGrant(keyOf(issue) ?? ''))
+    const commands = [
+      ...(grants.includes(undefined) ? ['instar service config --set <name>'] : []),
+      ...toGrantCommands(grants.filter(each => each !== undefined))
+    ]
+    throw new InstarError('ConfigNeeded', `${this.flawFor(code)}: use \`${commands.join('` and `')}\`.`)
   }
 
   #validate(validator: StandardSchemaV1): StandardSchemaV1.Result<unknown> {
@@ -82,15 +95,18 @@ export class Configs {
    * quote a secret.
    */
   #describe(issues: readonly StandardSchemaV1.Issue[]): string {
-    const flaws = issues.map(({ path: [first] = [] }) => {
-      if (first === undefined) return 'the configuration is not valid'
-      const name = String(typeof first === 'object' ? first.key : first)
+    const flaws = issues.map(keyOf).map(name => {
+      if (name === undefined) return 'the configuration is not valid'
       const allowed = grantWords(name)
-      if (allowed !== undefined) return `${name}=yes, which ${allowed}, is not set`
+      if (allowed !== undefined) return `a grant that ${allowed} is missing`
       return `${name} is not ${Object.hasOwn(this.#values, name) ? 'valid' : 'set'}`
     })
     return [...new Set(flaws)].join(' and ')
   }
+}
+
+function keyOf({ path: [first] = [] }: StandardSchemaV1.Issue): string | undefined {
+  return first === undefined ? undefined : String(typeof first === 'object' ? first.key : first)
 }
 
 function runValidator(validator: StandardSchemaV1, values: ConfigValues): StandardSchemaV1.Result<unknown> {

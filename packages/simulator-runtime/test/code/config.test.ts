@@ -58,6 +58,13 @@ it('names missing and invalid values, but does not repeat a message that quotes 
   })
 })
 
+it('names the command that gives a missing grant', async () => {
+  const needsGrant = v.object({ 'grant.web./dev/dri': v.string(), LIMIT: v.optional(v.number(), 1) })
+  await expect(start({ versions: [defineClass(shop, Shop, { config: needsGrant })], config: {} })).rejects.toThrow(
+    'a grant that lets web read and write /dev/dri is missing for Shop version 1: use `instar service grant add web /dev/dri`.'
+  )
+})
+
 it.each([
   ['renames a value', renamed, ['TYPO']],
   ['returns its input', z.custom<{ LIMIT: number }>(), []]

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, requiredConfigOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
+import { defined, requiredConfigOf, InstarError, limitGate, type PeerState, toGrant, wholeWords } from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
 import { endpointBoundBy, type FolderVolumes, type ProgramDriver } from '@instar/program'
@@ -72,6 +72,11 @@ export class ConfigControl {
     assertKnownToPrevious(engine.state.update.launch.trial?.previous, Object.fromEntries(kinds))
     assertPathsUsable(change.set ?? {}, values, this.#init.volumes)
     const flaw = await driver.checkConfig(values)
+    if (flaw !== undefined && change.set === undefined && change.unset?.every(name => toGrant(name) !== undefined))
+      throw new InstarError(
+        'BadInput',
+        `Nothing was changed, because with this change ${flaw}: to withdraw a grant that is in use, first run \`instar peer stop\`.`
+      )
     if (flaw !== undefined)
       throw new InstarError(
         'BadInput',

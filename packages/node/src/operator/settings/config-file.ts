@@ -49,8 +49,10 @@ export class ConfigFile {
     bindingsIn(set)
     if ('kept.data' in set) throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
     const grant = Object.keys(set).find(name => /^(grant|kept)\./.test(name) && set[name] !== 'yes')
-    if (grant !== undefined)
-      throw new InstarError('BadInput', `${grant} can only be yes: to withdraw it, use --remove.`)
+    if (grant !== undefined) {
+      const undo = grant.startsWith('kept.') ? 'instar service volume unkeep' : 'instar service grant remove'
+      throw new InstarError('BadInput', `${grant} can only be yes: to withdraw it, use \`${undo}\`.`)
+    }
     for (const [name, value] of Object.entries(set))
       if (name.startsWith('database.') && toDatabaseBinding(value) === undefined)
         throw new InstarError(

@@ -37,7 +37,8 @@ export function assertPathsUsable(
   volumes.assertBindable(values)
   for (const mount of ownMountsOf(set).length > 0 ? ownMountsOf(values) : []) {
     const flaw = flawOfMount(mount, values, volumes.closedFolders())
-    if (flaw !== undefined) throw new InstarError('BadInput', `${mount.name} is not possible, because ${flaw}.`)
+    if (flaw !== undefined)
+      throw new InstarError('BadInput', `The mount at ${mount.to} is not possible, because ${flaw}.`)
   }
 }
 
