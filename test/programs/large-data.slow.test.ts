@@ -17,7 +17,7 @@ test('a container rehearses on an overlay, and its rollback moves only what has 
     web: { ...after(script), ports: ['80'], volumes: ['./big:/big', './media:/media'] }
   })
   const { author, peer } = await startStack(stack(':'))
-  await peer.control.changeConfig({ set: { 'kept.media': 'yes' } })
+  await author.succeed('service volume keep media --yes')
   await sh(peer, `cd /big; ${fill}; echo > /media/log; chown -R app . ; chmod 700 .`)
   const look = () => sh(peer, 'cd /big; stat -c "%n %U %a %h %s" . photos/*')
   const writes = 'grep -q " /big overlay" /proc/mounts || [ -z "$INSTAR_REHEARSAL" ] || exit 1'

@@ -152,27 +152,30 @@ test(
     })
     for (const name of ['out', 'elsewhere']) mkdirSync(author.path(name))
     writeFileSync(author.path('ca.pem'), 'ca\n')
-    const set = 'service config --set '
     for (const path of ['.', 'peer-1/identity.key'])
-      expect(await author.fail(2, `${set}mount.x=${author.path(path)}:/x`)).toContain('overlaps with')
-    await author.succeedAsOrdinaryUser(`${set}mount.ca=${author.path('ca.pem')}:/etc/ca.pem`)
-    await peer.control.changeConfig({ set: { 'mount.web.out': `${author.path('out')}:/out:rw`, WORD: 'old' } })
+      expect(await author.fail(2, `service mount add ${author.path(path)} /x`)).toContain('overlaps with')
+    // The spelling of Instar 0.4.0 must keep working.
+    await author.succeedAsOrdinaryUser(`service config --set mount.ca=${author.path('ca.pem')}:/etc/ca.pem`)
+    await author.succeed(`service mount add ${author.path('out')} /out --process web --writable`)
+    await peer.control.changeConfig({ set: { WORD: 'old' } })
     expect(await sh(peer, 'echo > /etc/ca.pem; cp /etc/ca.pem /out; echo old | tee /media/a > /db/a')).toContain(
       'Read-only'
     )
     expect(readFileSync(author.path('out/ca.pem'), 'utf8')).toBe('ca\n')
     symlinkSync('../elsewhere', author.path('out/inner'))
     symlinkSync('out/inner', author.path('link'))
-    expect(await author.fail(2, `${set}mount.x=${author.path('link')}:/x`)).toContain('which the service can change')
-    expect(await author.fail(2, `${set}mount.x=${author.path('ca.pem')}:/etc`)).toContain('/etc is a folder in web')
+    expect(await author.fail(2, `service mount add ${author.path('link')} /x`)).toContain(
+      'which the service can change'
+    )
+    expect(await author.fail(2, `service mount add ${author.path('ca.pem')} /etc`)).toContain('/etc is a folder in web')
     await author.succeed('peer policy approve on')
     await author.succeedAsOrdinaryUser('peer backup backup.tar')
     await author.succeed('peer policy approve off')
 
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
     await runs(peer, 2)
-    await author.fail(4, `${set}kept.media=yes`, 'no')
-    expect(await author.succeed(`${set}kept.media=yes`, 'yes')).toContain('OMIT')
+    await author.fail(4, 'service volume keep media', 'no')
+    expect(await author.succeed('service volume keep media', 'yes')).toContain('OMIT')
     const look = () =>
       sh(peer, 'echo $WORD $(cat /media/a /db/a /out/ca.pem 2> /dev/null); echo new | tee /media/a > /db/a')
     await look()
@@ -181,21 +184,22 @@ test(
     expect(await look()).toBe('old new old ca')
     expect(await author.succeedAsOrdinaryUser('peer backup later.tar')).toContain('NOT the kept folder media')
 
-    await peer.control.changeConfig({ set: { WORD: 'new' }, unset: ['mount.web.out'] })
+    await peer.control.changeConfig({ set: { WORD: 'new' } })
     await peer.stop()
+    await author.succeedAsOrdinaryUser('service mount remove /out --process web')
     mkdirSync(author.path('a disk/peer'), { recursive: true })
     execFileSync('mount', ['--bind', peer.dataDirectory, author.path('a disk/peer')])
     symlinkSync('a disk', author.path('disk'))
-    await expect(author.succeedAsOrdinaryUser(`${set}mount.x=${author.path('disk')}:/x`))
+    await expect(author.succeedAsOrdinaryUser(`service mount add ${author.path('disk')} /x`))
       .rejects.toThrow(/overlaps with .*a disk\/peer/)
       .finally(() => execFileSync('umount', [author.path('a disk/peer')]))
     writeFileSync(author.path('elsewhere/a'), 'moved')
-    await author.succeedAsOrdinaryUser(`${set}folder.db=${author.path('elsewhere')}`)
+    await author.succeedAsOrdinaryUser(`service volume bind db ${author.path('elsewhere')}`)
     await expect(author.succeedAsOrdinaryUser('peer restore backup.tar')).rejects.toThrow('folder.db returns from')
     expect(await author.succeedAsOrdinaryUser('peer restore backup.tar --yes')).toMatch(
       /now: policy.approve, kept.media, mount.web.out\.\n.*data: WORD, folder.db\./
     )
-    await author.succeedAsOrdinaryUser('service config --remove kept.media')
+    await author.succeedAsOrdinaryUser('service volume unkeep media')
     await serve(peer)
     expect(await look()).toBe('old new old')
   }

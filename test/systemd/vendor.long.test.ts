@@ -290,7 +290,7 @@ async function adoptFromDocker({ vendor }: Servers): Promise<void> {
   await vendor.sh(
     'sudo instar peer backup backup.tar; sudo instar peer stop; sudo instar peer restore backup.tar --yes'
   )
-  await vendor.sh('sudo instar service config --set grant.main./dev/full=yes; sudo instar peer start')
+  await vendor.sh('sudo instar service grant add main /dev/full --in-advance; sudo instar peer start')
   expect(await vendor.sh('systemctl show -P DeviceAllow instar')).toContain('/dev/full rw')
   await vendor.sh(`sudo instar peer uninstall; ${undo}`)
   expect(await vendor.sh('sudo stat -c %u:%g /srv/shop/own')).toBe('70:71')
