@@ -221,7 +221,10 @@ const commandOf = (line: string) => commands.find(({ path }) => `${line} `.start
 
 test("the table has a row for every command but those that need a program or change the machine's users", () => {
   const missing = commands.filter(each => !rows.some(({ line }) => commandOf(line) === each)).map(each => each.path)
-  expect(missing.filter(path => !/^service (grant|mount|volume) /.test(path))).toEqual(['exec ', 'service shift-ids '])
+  expect(missing.filter(path => !/^service (grant|mount|volume|endpoint) /.test(path))).toEqual([
+    'exec ',
+    'service shift-ids '
+  ])
 })
 
 test('every command takes --keys, --yes and --dry-run in the same way, but a ticket needs --keys for an invitation', () => {

@@ -43,12 +43,12 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   expect(await author.succeed('status')).toMatch(/endpoint admin: port \d+, no listener yet/)
 
   const at = { admin: await freePort(), raw: await freePort(), ping: await freePort() }
-  const set = 'service config --set endpoint.'
-  expect(await author.fail(2, `${set}raw=0.0.0.0:${at.raw}`)).toContain('=public:0.0.0.0')
-  expect(await author.fail(2, `${set}raw=${new URL(peer.httpUrl).port}`)).toContain('EADDRINUSE')
-  expect(await author.fail(2, `${set}port=${at.raw}`)).toContain('peer start --http')
+  const bind = 'service endpoint bind'
+  expect(await author.fail(2, `${bind} raw 0.0.0.0:${at.raw}`)).toContain(`${at.raw} --public`)
+  expect(await author.fail(2, `${bind} raw ${new URL(peer.httpUrl).port}`)).toContain('EADDRINUSE')
+  expect(await author.fail(2, `${bind} port ${at.raw}`)).toContain('peer start --http')
   for (const [name, port] of Object.entries(at))
-    expect(await author.succeed(`${set}${name}=${port}`)).not.toContain('does not mention')
+    expect(await author.succeed(`${bind} ${name} ${port} --json`)).not.toContain('unread')
   await expect.poll(async () => (await peer.control.config()).pending, { timeout }).toBeUndefined()
   const admin = (headers = {}) => fetch(`http://127.0.0.1:${at.admin}`, { headers })
   const answers = async () =>

@@ -153,11 +153,13 @@ test('the plan and the status say why releases do not overlap', { timeout }, asy
   await peer.control.changeConfig({ set: { 'port.port': String(await freePort()) } })
   await author.succeed(`release two ${quickly} --no-wait --schedule manual`)
   await peer.until('predicts its pause', ({ versions }) =>
-    versions.some(each => each.reason?.includes('cannot overlap, because port.port is set'))
+    versions.some(each => each.reason?.includes('cannot overlap, because the operator has pinned the endpoint port'))
   )
   await peer.control.approve(2)
   await peer.until('has committed', ({ floor }) => floor === 2)
-  expect(await warnings(peer)).toContain('did not overlap the releases, because port.port is set')
+  expect(await warnings(peer)).toContain(
+    'did not overlap the releases, because the operator has pinned the endpoint port'
+  )
 
   const plan = await author.succeed(`release three ${quickly} -- {node} main.mjs {data}`)
   expect(plan.replace(/\s+/g, ' ')).toContain('do NOT overlap, because version 3 uses the data folder')

@@ -105,12 +105,13 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       command: async () => (await import('./commands/restart.js')).addRestart
     },
     service: {
-      summary: 'configuration, grants, mounts, volumes, timers and tokens',
+      summary: 'configuration, grants, mounts, volumes, endpoints, tokens and more',
       subcommands: [
         async () => (await import('./commands/config.js')).addServiceConfig,
         async () => (await import('./commands/service-grant.js')).addGrantCommands,
         async () => (await import('./commands/service-mount.js')).addMountCommands,
         async () => (await import('./commands/service-volume.js')).addVolumeCommands,
+        async () => (await import('./commands/service-endpoint.js')).addEndpointCommands,
         async () => (await import('./commands/service.js')).addServiceCommands,
         async () => (await import('./commands/service-shift-ids.js')).addServiceShiftIds,
         async () => (await import('./commands/token.js')).addTokenCommands

@@ -74,7 +74,7 @@ it.each([
 
 it('takes the binding of an endpoint from the command line, and refuses a malformed one', async () => {
   for (const wrong of ['endpoint.s3=65536', 'endpoint.s3=1.2.3:80', 'endpoint.s3=public', 'port.s3=0'])
-    expect((await config('--set', wrong)).err).toContain('.s3 must be')
+    expect((await config('--set', wrong)).err).toContain('endpoint s3 must be')
   expect((await config('--set', 'port.a=1', '--set', 'port.b=2')).err).toContain('takes one value')
   await config('--set', 'endpoint.s3=public:[::]:8333')
   expect((await config()).out).toBe('endpoint.s3\n')

@@ -110,7 +110,7 @@ export class EndpointListeners {
     const { name, binding } = endpoint
     if (binding === undefined || isDirect(endpoint) || this.#open.has(name)) return undefined
     const flaw = flawOfBinding(endpoint, this.#endpoints)
-    if (flaw !== undefined) return `The peer does not listen at endpoint.${name}, because ${flaw}.`
+    if (flaw !== undefined) return `The peer does not listen for the endpoint ${name}, because ${flaw}.`
     try {
       const listener = await this.#init.listen(endpoint, { address: toAddressText(binding), public: binding.isPublic })
       this.#open.set(name, { endpoint, listener })
@@ -127,10 +127,10 @@ function flawOfBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): 
   if (name === mainEndpoint)
     return `the main endpoint has an option of its own: stop the peer, and run \`instar peer start --${kind === 'tcp' ? kind : 'http'}\``
   if (kind === 'tcp' && !binding.isPublic && !isLoopbackHost(binding.host))
-    return `other machines would reach ${name} without a token: set a password in the service, then set endpoint.${name}=public:${toAddressText(binding)}`
+    return `other machines would reach ${name} without a token: set a password in the service, then run \`instar service endpoint bind ${name} ${toAddressText(binding)} --public\``
   const owner = all.find(each => each.kind !== 'udp' && each.port === binding.port)
   return owner !== undefined && hostsWithLoopback.includes(binding.host)
-    ? `the program itself listens on port ${binding.port}: choose another port, or set port.${owner.name}`
+    ? `the program itself listens on port ${binding.port}: choose another port, or move the program with \`instar service endpoint pin ${owner.name} <port>\``
     : undefined
 }
 

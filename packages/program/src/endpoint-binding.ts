@@ -31,7 +31,7 @@ export function choicesFor(
 ): { readonly binding: EndpointBinding | undefined; readonly port: number | undefined } {
   const { [`endpoint.${name}`]: address, [`port.${name}`]: port } = values
   if (port !== undefined && (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535))
-    throw new InstarError('BadInput', `port.${name} must be a number from 1 to 65535.`)
+    throw new InstarError('BadInput', `The port of the endpoint ${name} must be a number from 1 to 65535.`)
   return {
     binding: address === undefined ? undefined : toBinding(name, address),
     port: port === undefined ? undefined : Number(port)
@@ -44,6 +44,6 @@ function toBinding(name: string, text: string): EndpointBinding {
   if (isIP(host) !== 0 && port <= 65_535) return { host, port, isPublic: prefix !== undefined }
   throw new InstarError(
     'BadInput',
-    `endpoint.${name} must be a port with an optional IP address, such as 8333, 0.0.0.0:8333 or public:[::]:8333.`
+    `The address of the endpoint ${name} must be a port with an optional IP address, such as 8333, 0.0.0.0:8333 or [::]:8333.`
   )
 }

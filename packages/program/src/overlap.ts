@@ -46,7 +46,7 @@ function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob)
   if (plan.rollBack === 'copy' && next.program.afterRestore !== undefined)
     return `version ${next.version} runs a command after a restore`
   if (!isDataFolderUnused(next.stateDirectory)) return 'the data folder is adopted, or has files'
-  if (pinned !== undefined) return `port.${pinned.name} is set`
+  if (pinned !== undefined) return `the operator has pinned the endpoint ${pinned.name}`
   // Two mounts that write to one root would damage it.
   const isSameImage = rootNamesOf(next.program).some(name => rootNamesOf(running.program).includes(name))
   return isSameImage ? 'both have the same image, whose files only one of them may change' : undefined

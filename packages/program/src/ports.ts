@@ -160,7 +160,7 @@ export class Ports {
     }
     throw new InstarError(
       'ProcessNotStarted',
-      `The peer finds no free port for {${name}}: choose one with \`instar service config --set port.${name}=<port>\`.`
+      `The peer finds no free port for {${name}}: choose one with \`instar service endpoint pin ${name} <port>\`.`
     )
   }
 
@@ -189,7 +189,7 @@ export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<v
   for (const endpoint of endpoints) {
     const cause = await whyNotFree(endpoint)
     if (cause === undefined) continue
-    const change = `\`instar service config --set ${isDirect(endpoint) ? 'endpoint' : 'port'}.${endpoint.name}=<port>\``
+    const change = `\`instar service endpoint ${isDirect(endpoint) ? 'bind' : 'pin'} ${endpoint.name} <port>\``
     const remedy =
       errorCodeOf(cause) === 'EADDRINUSE' ? `Stop the process that has it, or run ${change}` : `Run ${change}`
     throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}. ${remedy}.`, {

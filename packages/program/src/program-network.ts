@@ -93,7 +93,8 @@ export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetw
 export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
   if (!hasPrivateNetwork(job.program)) return
   const endpoint = (await job.endpoints()).find(each => isIPv6(each.host) && each.host !== '::')
-  if (endpoint !== undefined) throw refusal(job, `that has only IPv4: set endpoint.${endpoint.name} to an IPv4 address`)
+  if (endpoint !== undefined)
+    throw refusal(job, `that has only IPv4: run \`instar service endpoint bind ${endpoint.name}\` with an IPv4 address`)
   const devices = processesOf(job.program).flatMap(each => Object.values(each.image?.container?.devices ?? {}))
   const missing = devices.find(path => !existsSync(path))
   if (missing !== undefined) throw refusal(job, `this machine has no device ${missing}: connect it, or load its driver`)

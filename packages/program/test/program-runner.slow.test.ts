@@ -282,5 +282,5 @@ it('notices that the port of a new endpoint is taken while the running program s
   const options = { endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' } } } as const
   await runner.prepare(plan, jobWith(options))
   const taken = { 'endpoint.sync': String((other.address() as { port: number }).port) }
-  await expect(runner.prepare(plan, jobWith(options, { values: taken }))).rejects.toThrow('--set endpoint.sync=')
+  await expect(runner.prepare(plan, jobWith(options, { values: taken }))).rejects.toThrow('endpoint bind sync')
 })

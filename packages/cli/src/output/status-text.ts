@@ -150,7 +150,7 @@ function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerSta
   if (isDirect({ kind })) return `endpoint ${name}: ${kind}, ${inner}`
   if (listeners.length > 0) return `endpoint ${name}: ${listeners.join(' and ')} → ${inner}`
   const command =
-    name === mainEndpoint ? `peer start --${kind === 'tcp' ? kind : 'http'} ` : `service config --set endpoint.${name}=`
+    name === mainEndpoint ? `peer start --${kind === 'tcp' ? kind : 'http'} ` : `service endpoint bind ${name} `
   return `endpoint ${name}: ${inner}, no listener yet (instar ${command}<address>)`
 }
 

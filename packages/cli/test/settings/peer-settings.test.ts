@@ -38,7 +38,10 @@ test.for([
     'mount remove /out --process web'
   ],
   ['volume keep media --yes', 'kept.media=yes', /media .* by you/, 'volume unkeep media'],
-  ['volume bind media DISK', 'folder.media=DISK', /media .* no +\/.*disk/, 'volume unbind media']
+  ['volume bind media DISK', 'folder.media=DISK', /media .* no +\/.*disk/, 'volume unbind media'],
+  ['endpoint bind s3 81', 'endpoint.s3=81', /s3 .* 127.0.0.1:81\n/, 'endpoint unbind s3'],
+  ['endpoint bind s3 0.0.0.0:81 --public', 'endpoint.s3=public:0.0.0.0:81', /0.0.0.0:81 +yes/, 'endpoint unbind s3'],
+  ['endpoint pin s3 9000', 'port.s3=9000', /s3 .* 9000/, 'endpoint unpin s3']
 ] as const)(
   '`%s` equals `config --set %s`, is listed, and can be undone',
   options,

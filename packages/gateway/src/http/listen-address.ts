@@ -43,7 +43,7 @@ export async function listenAt(
     await once(server, 'listening')
   } catch (cause) {
     const address = toAddressText(at)
-    const flag = endpoint === undefined ? setting : `\`instar service config --set endpoint.${endpoint}=<address>\``
+    const flag = endpoint === undefined ? setting : `\`instar service endpoint bind ${endpoint} <address>\``
     const failure = `The peer cannot serve ${servers[option].object} at ${address}`
     const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
     const message = isInUse

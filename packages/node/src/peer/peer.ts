@@ -170,7 +170,9 @@ export class Peer {
     const listeners = [
       ...(config.public ? ['--public'] : config.http?.public === true ? ['--http-public'] : []),
       ...(config.tcp?.public === true ? ['--tcp-public'] : []),
-      ...serviceConfig.endpointBindings().flatMap(({ name, isPublic }) => (isPublic ? `${name}=public:…` : []))
+      ...serviceConfig
+        .endpointBindings()
+        .flatMap(({ name, isPublic }) => (isPublic ? `--public for the ${name.replace('.', ' ')}` : []))
     ].map(
       name =>
         `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1, or a private address in a container). Make sure that it asks local callers for a password.`

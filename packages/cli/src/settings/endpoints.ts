@@ -1,0 +1,72 @@
+// The operator's choices for an endpoint are stored as the values `endpoint.<name>=[public:]<address>` and `port.<name>=<port>`. The peer
+// checks the address and the port.
+
+import { endpointsOf, InstarError, mainEndpoint, type Program } from '@instar/core'
+import type { ConfigChange } from '@instar/node/control'
+import { assertDeclared, collectNames, type KnownReleases, type ProgramRelease } from './releases.js'
+import { listNamesAfter, toValueName, type SettingValues } from './stored-names.js'
+
+interface ListedEndpoint {
+  readonly name: string
+  /** Undefined if no release has the endpoint. */
+  readonly kind: string | undefined
+  readonly declaredBy: readonly number[]
+  /** The address to which the operator has bound the endpoint. */
+  readonly address: string | undefined
+  readonly isPublic: boolean
+  readonly pinnedPort: number | undefined
+}
+
+const publicPrefix = 'public:'
+const namesIn = (program: Program): string[] => endpointsOf(program).map(each => each.name)
+
+/** Lists the endpoints of the releases, and then those that only the operator has named. */
+export function listEndpoints(releases: readonly ProgramRelease[], values: SettingValues): ListedEndpoint[] {
+  return [...new Set([...collectNames(releases, namesIn), ...listNamesAfter(['endpoint', 'port'], values)])].map(
+    name => {
+      const { [`endpoint.${name}`]: binding, [`port.${name}`]: port } = values
+      return {
+        name,
+        kind: releases.flatMap(each => endpointsOf(each.program)).find(each => each.name === name)?.kind,
+        declaredBy: releases.filter(each => namesIn(each.program).includes(name)).map(each => each.version),
+        address: binding?.replace(publicPrefix, '').replace(/^\d+$/, '127.0.0.1:$&'),
+        isPublic: binding?.startsWith(publicPrefix) === true,
+        pinnedPort: port === undefined ? undefined : Number(port)
+      }
+    }
+  )
+}
+
+/** Returns the change that gives an endpoint an address for callers. @throws InstarError BadInput */
+export function planEndpointBinding(
+  releases: KnownReleases,
+  name: string,
+  address: string,
+  isPublic: boolean
+): ConfigChange {
+  assertDeclared(releases, namesIn, name, `The program has no endpoint ${name}`)
+  if (name === mainEndpoint)
+    throw new InstarError(
+      'BadInput',
+      'The main endpoint has options of its own: stop the peer, and run instar peer start --http <address>, or --tcp for a tcp endpoint.'
+    )
+  if (address.startsWith(publicPrefix))
+    throw new InstarError('BadInput', `${address} is no address: write ${address.slice(publicPrefix.length)} --public.`)
+  return { set: { [toValueName('endpoint', name)]: isPublic ? publicPrefix + address : address } }
+}
+
+/** Returns the change that fixes the port on which the program listens. @throws InstarError BadInput */
+export function planPin(releases: KnownReleases, name: string, port: string): ConfigChange {
+  assertDeclared(releases, namesIn, name, `The program has no endpoint ${name}`)
+  return { set: { [toValueName('port', name)]: port } }
+}
+
+/** Returns the change that removes the address or the pinned port of an endpoint. @throws InstarError BadInput */
+export function planEndpointReset(values: SettingValues, name: string, what: 'address' | 'port'): ConfigChange {
+  const key = `${what === 'port' ? what : 'endpoint'}.${name}`
+  if (key in values) return { unset: [key] }
+  throw new InstarError(
+    'BadInput',
+    `This peer stores no ${what} for the endpoint ${name}: instar service endpoint list shows your choices.`
+  )
+}
