@@ -22,7 +22,7 @@ export function addServiceConfig(service: Command): void {
     .command('config')
     .summary('list, set or remove configuration values and secrets')
     .description(
-      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the processes that read the value, which briefly delays calls. A name that the release does not declare becomes a variable of all processes, and env.<process>.<NAME> of one. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.\n\nGrants, mounts, volumes and endpoints have commands of their own, such as instar service grant. Those commands store values too, whose names appear in this list, and which --set accepts as name=value.'
+      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the processes that read the value, which briefly delays calls. A name that the release does not declare becomes a variable of all processes, and env.<process>.<NAME> of one. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status. Grants, mounts, volumes and endpoints have commands of their own, such as instar service grant. Those commands store values too, whose names appear in this list, and which --set accepts as name=value.'
     )
     .option(
       '--set <name>',

@@ -57,7 +57,7 @@ function addGrantAdd(grant: Command): void {
     .argument('<permissions...>', 'network, a capability such as NET_ADMIN, or a device such as /dev/dri')
     .summary('grant permissions to a process')
     .description(
-      'Grants permissions that a release requests with network_mode: host, cap_add or devices. With network, the process can open and reach all ports of this machine, also on loopback. A waiting release continues by itself, and the grant lasts for later releases. To undo it, run instar service grant remove.\n\nUnder systemd, grant a device while the peer is stopped, and then run sudo instar peer start.'
+      'Grants permissions that a release requests with network_mode: host, cap_add or devices. With network, the process can open and reach all ports of this machine, also on loopback. A waiting release continues by itself, and the grant lasts for later releases. To undo it, run instar service grant remove. Under systemd, grant a device while the peer is stopped, and then run sudo instar peer start.'
     )
     .examples(
       'instar service grant add web network',

@@ -53,7 +53,7 @@ function addMountAdd(mount: Command): void {
     .argument('<target>', 'the absolute path at which the program sees it')
     .summary('show a file or folder to the program')
     .description(
-      "Shows a file or folder to the program, and restarts the processes that get it. The mount replaces your earlier one with the same target and process. It lasts through upgrades, but rollbacks and backups omit its files. The source must not overlap with the peer's directory, volumes or keys. To undo it, run instar service mount remove.\n\nUnder systemd, run sudo instar peer start, once you have added a writable mount. For a source below /home, stop the peer first."
+      "Shows a file or folder to the program, and restarts the processes that get it. The mount replaces your earlier one with the same target and process. It lasts through upgrades, but rollbacks and backups omit its files. The source must not overlap with the peer's directory, volumes or keys. To undo it, run instar service mount remove. Under systemd, run sudo instar peer start after you add a writable mount. For a source below /home, stop the peer first."
     )
     .option('--process <name>', 'show it only to this process (default: all)')
     .option('--writable', 'let the program change the files (default: read-only)')

@@ -3,7 +3,7 @@ import type { ProgramRelease } from '../../src/settings/releases.js'
 
 /** Creates a program whose main process is `web`. It has only the fields that the settings read. */
 export const program = (fields: object = {}) =>
-  ({ name: 'web', run: ['serve'], config: [], files: [], ...fields }) as Program
+  ({ name: 'web', run: ['serve'], config: [], files: {}, ...fields }) as Program
 
 /** The fields of a process that runs as a container with these settings. */
 export const container = (settings: object) => ({ image: { container: settings } })
