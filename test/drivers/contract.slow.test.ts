@@ -1,56 +1,21 @@
 // The contract of `Driver`. Both drivers run the same tests, inside the test's process and without a peer.
 
-import { cpSync, mkdtempSync, readdirSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { readFile, rename, rm, symlink } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { switchStages, type HostPlan, type SwitchStage } from '@instar/core'
-import { dataPaths } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
 import { findState } from '@instar/driver'
-import { descendantsOf } from '@instar/sandbox'
 import { listSetAside } from '@instar/simulator-runtime/host'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { dataFolderOf } from '../../packages/program/src/files/binding.js'
-import { plansOf, subjects, type Driven } from './subjects.js'
+import { subjects } from './subjects.js'
+import { seven, reach, setUp } from './contract.js'
 
 const { signal } = new AbortController()
 
 describe.for(subjects)('the driver of $name', subject => {
-  const plans = plansOf(subject)
-  /** The answers of both versions while the count is 7. */
-  const seven = { 1: [7, 1], 2: [700, 2] } as Record<number, unknown>
-
-  function start(copyOf?: string) {
-    const folder = mkdtempSync(join(tmpdir(), 'instar-driver-'))
-    if (copyOf !== undefined) cpSync(copyOf, folder, { recursive: true })
-    const others = descendantsOf(process.pid)
-    const processes = (): number[] => descendantsOf(process.pid).filter(pid => !others.includes(pid))
-    const kill = (): void => {
-      for (const pid of processes())
-        try {
-          process.kill(pid, 'SIGKILL')
-        } catch {
-          // The process has ended after it was listed.
-        }
-    }
-    const driven = subject.start(folder)
-    onTestFinished(() => driven.driver.stop().then(() => rm(folder, { recursive: true })))
-    return { ...driven, folder, paths: dataPaths(folder), processes, kill }
-  }
-
-  async function reach({ driver }: Driven, ...steps: HostPlan[]): Promise<void> {
-    for (const plan of steps)
-      expect(await driver.switchTo(plan)).toMatchObject({ meta: { current: plan.object.version }, ok: true })
-  }
-
-  async function atSeven(...steps: HostPlan[]) {
-    const service = start()
-    await reach(service, plans.first)
-    await service.add(7)
-    await reach(service, ...steps)
-    return service
-  }
+  const { plans, start, atSeven } = setUp(subject)
 
   it('upgrades under calls, reports each stage, loses no write, and leaves no process', async () => {
     const service = await atSeven()
@@ -131,49 +96,6 @@ describe.for(subjects)('the driver of $name', subject => {
     await reach(service, plans.first)
     expect(await service.add(0)).toEqual(seven[1])
   })
-
-  it.for(['cancelled', 'hit by a kill of its processes'])(
-    'has one whole version if it is %s at any stage',
-    async fault => {
-      const service = await atSeven()
-      const { driver } = service
-      for (const at of switchStages) {
-        const cancel = new AbortController()
-        const strike = fault === 'cancelled' ? () => cancel.abort() : service.kill
-        const onStage = (stage: SwitchStage): void => (stage === at ? strike() : undefined)
-        const result = await driver.switchTo(plans.upgrade, { signal: cancel.signal, onStage })
-        const version = result.meta?.current ?? (result.ok ? 2 : (result.stateVersion ?? 1))
-        if (fault === 'cancelled') expect(result.ok || result.restored, at).toBe(true)
-        else await driver.stopService('the test restarts the service')
-        if (!driver.serving) await reach(service, version === 1 ? plans.first : plans.upgrade)
-        expect(await service.add(0), at).toEqual(seven[version])
-        if (version === 2) await reach(service, plans.toCopy)
-      }
-    }
-  )
-
-  it.for(['upgrade', 'toCopy', 'reverse'] as const)(
-    'finishes the plan %s after a crash of the peer at any stage',
-    async name => {
-      const service = await (name === 'upgrade' ? atSeven() : atSeven(plans.upgrade))
-      // A copy of the files is what a kill at that moment leaves behind.
-      const crashes = mkdtempSync(join(tmpdir(), 'instar-crashes-'))
-      onTestFinished(() => rm(crashes, { recursive: true }))
-      const onStage = (stage: SwitchStage): void => {
-        for (const folder of ['state', 'volumes'].filter(each => readdirSync(service.folder).includes(each)))
-          cpSync(join(service.folder, folder), join(crashes, stage, folder), { recursive: true })
-      }
-      await service.driver.switchTo(plans[name], { onStage })
-      await service.driver.stop()
-      expect(readdirSync(crashes)).toEqual(expect.arrayContaining(['holding', 'opened', 'activated']))
-      for (const stage of readdirSync(crashes)) {
-        const again = start(join(crashes, stage))
-        await reach(again, plans[name])
-        expect(await again.add(0), stage).toEqual(seven[plans[name].object.version])
-        await again.driver.stop()
-      }
-    }
-  )
 
   if (subject.name === 'programs')
     it('runs `onUpgrade` of a replicated program on new data and at an upgrade, but at no restart or rollback', async () => {

@@ -61,7 +61,7 @@ const faults: readonly Fault[] = [
   },
   {
     name: 'an older copy is written over the data folder',
-    at: { 'a start': 'slow', 'a restart on trial': 'long' },
+    at: { 'a start': 'long', 'a restart on trial': 'long' },
     setting: { backUp: 'data' },
     async strike(machine) {
       machine.copy('backup', 'data')
@@ -124,7 +124,7 @@ const faults: readonly Fault[] = [
   },
   {
     name: 'a server that the service needs is late',
-    at: { 'a start': 'long', 'a switch': 'slow', 'a restart on trial': 'long' },
+    at: { 'a start': 'long', 'a switch': 'long', 'a restart on trial': 'long' },
     strike: machine => machine.stopServer(/.{5}/),
     says: /cannot reach the database.*bring it back/,
     stops: 'the service'

@@ -1,49 +1,15 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import * as grpc from '@grpc/grpc-js'
-import { loadSync } from '@grpc/proto-loader'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { Author } from '../fixtures/releases.js'
+import { program, callerAt } from './grpc.js'
 
 const timeout = 300_000
 const patiently = { timeout: 60_000 }
-const program = join(dirname(exampleModule('quotes/v1')), 'program')
-const protos = [1, 2].map(version => loadSync(join(program, `v${version}.proto`), { longs: Number, defaults: true }))
-
-/** An outside caller of grpc-js. It repeats no call by itself. */
-function callerAt(url: string) {
-  const client = new grpc.Client(new URL(url).host, grpc.credentials.createInsecure(), {
-    'grpc.enable_retries': 0
-  })
-  onTestFinished(() => client.close())
-  const start = (version: number, name: string) => {
-    const [service = '', method = ''] = name.split('/')
-    const { path, requestSerialize, responseDeserialize } = (
-      protos[version - 1]![`shop.${service}`] as grpc.ServiceDefinition
-    )[method]!
-    const metadata = new grpc.Metadata()
-    metadata.set('instar-version', `${version}`)
-    return (request: object) =>
-      client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata)
-  }
-  /** Returns the last message of a call, or its error. */
-  const ask = (version: number, name: string, request = {}): Promise<unknown> =>
-    start(
-      version,
-      name
-    )(request)
-      .toArray()
-      .then(
-        messages => messages.at(-1) as unknown,
-        (error: unknown) => (error as Error).message
-      )
-  return { ask, count: (version: number) => start(version, 'Node/Count')({}) }
-}
 
 test(
   'Python nodes keep their prices right over gRPC, and a release that answers INTERNAL stops at one peer',
@@ -136,43 +102,5 @@ test(
       failures: [expect.stringMatching(/^UNAVAILABLE: The call has not reached the member/)]
     }
     await expect.poll(() => ask(2, 'Node/Compare'), { timeout: 20_000 }).toEqual(absent)
-  }
-)
-
-test(
-  'a folder without a contract has a gRPC endpoint, and a rehearsal refuses a release that is not SERVING',
-  { ...needs("Python's gRPC", 'bubblewrap'), timeout },
-  async () => {
-    const author = await Author.with({})
-    const server = await readFile(join(program, 'server.py'), 'utf8')
-    const releases = {
-      one: server,
-      two: server.replace('=7 *', '=8 *'),
-      unready: server.replace('x08\\x01', 'x08\\x02')
-    }
-    for (const [name, text] of Object.entries(releases)) {
-      await cp(program, author.path(name), { recursive: true })
-      await writeFile(author.path(`${name}/server.py`), text)
-    }
-    const [peer] = await author.start(
-      '--program one --endpoint api:grpc:grpc -- /usr/bin/python3 server.py v1 {api} none',
-      1
-    )
-    const port = await freePort()
-    await author.succeed(`service config --set endpoint.api=${port}`)
-    const { ask, count } = callerAt(`http://127.0.0.1:${port}`)
-    await expect.poll(() => ask(1, 'Prices/Get', { name: 'tea' }), patiently).toEqual({ amount: 7 })
-    const stream = count(1)
-      .toArray()
-      .catch((error: unknown) => (error as Error).message)
-    const released = author.succeed(`release two ${quickly}`)
-    const seen = new Set<string>(['{"amount":7}'])
-    while (seen.size < 2) seen.add(JSON.stringify(await ask(1, 'Prices/Get', { name: 'tea' })))
-    expect([...seen, await stream]).toEqual(['{"amount":7}', '{"amount":8}', expect.stringMatching(/^14 UNAVAILABLE/)])
-    await released
-    expect(await author.fail(1, `release unready ${quickly} --start-timeout 5s`)).toMatch(
-      /rehears.*did not say SERVING/s
-    )
-    expect((await peer.status()).running.version).toBe(2)
   }
 )

@@ -93,3 +93,32 @@ test('a failed migration and a kill leave the root as it was, and lost helpers c
 function commandOf(pid: number): string {
   return readProc(`${pid}/cmdline`)
 }
+
+test('the writes to an unchanged image follow its state through a rollback, a kill and a backup', options, async () => {
+  const author = await Author.with({})
+  await writeShellImage(
+    author,
+    'one',
+    { 'srv/': { uid: 1000 }, 'steps/copy-note': '#!/bin/sh\ncat note >> "$INSTAR_DATA/note"' },
+    { User: 'app' }
+  )
+  await author.succeed('network create --no-passphrase --program one.tar')
+  const peer = author.network.addPeer('first')
+  await serve(peer)
+  expect(await sh(peer, 'rm /srv/sample; echo old > /srv/note; id -un')).toBe('app')
+  await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
+
+  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrations /steps --had none')
+  await runs(peer, 2)
+  expect(await sh(peer, `${look}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
+  await peer.kill()
+  await serve(peer)
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  expect(await sh(peer, `${look}; echo later > /srv/sample`)).toBe('one\nnote\nold')
+
+  await peer.stop()
+  await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
+  await serve(peer)
+  expect(await sh(peer, look)).toBe('one\nnote\nold')
+})

@@ -1,28 +1,14 @@
 // What users of `docker compose` do every day: exec, logs, restart, and settings of their own.
 
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { Author, quickly } from '../fixtures/releases.js'
+import { quickly } from '../fixtures/releases.js'
 import { runs, serve, sh } from './shell-image.js'
-import { after, at, authorOfStack, options, patience, startStack, writeStack } from './stacks.js'
-
-/** Runs a line of the shell, which has the real `instar`. Its input stays open. */
-function begin(author: Author, line: string) {
-  const env = { PATH: `${join(import.meta.dirname, '../../bin')}:/usr/bin:/bin`, INSTAR_DATA: 'peer-1' }
-  const child = spawn('sh', ['-c', `exec 2>&1; ${line}`], { cwd: author.path('.'), env })
-  onTestFinished(() => void child.kill())
-  let output = ''
-  child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
-  const prints = (words: string) => expect.poll(() => output, patience).toContain(words)
-  return { child, prints, ended: once(child, 'close').then(([code]) => `${output.trim()} [${String(code)}]`) }
-}
-const run = (author: Author, line: string) => begin(author, line).ended
-const atTerminal = (line: string) => `script -qec "stty rows 31 cols 97; ${line}" /dev/null`
+import { after, options, patience, startStack, writeStack } from './stacks.js'
+import { begin, run, atTerminal } from './ordinary-day.js'
 
 test('a command has the user, variables, input, terminal and exit code of its process', options, async () => {
   const { author } = await startStack({ web: { ports: ['80'] }, db: { user: 'app', environment: { WHO: 'db' } } })
@@ -44,61 +30,6 @@ test('a command has the user, variables, input, terminal and exit code of its pr
   await left.prints('begun')
   left.child.kill()
   await expect.poll(() => run(author, `instar exec -- sh -c 'ls /left; pidof sleep'`), patience).toBe('/left [1]')
-})
-
-test('a command ends although a child stays, or a rehearsal has suspended it', options, async () => {
-  const { author } = await startStack({ web: { ports: ['80'], user: 'app' } })
-  expect(await run(author, `instar exec -- sh -c 'sleep 602 & echo left'`)).toBe('left [0]')
-  const reads = `instar exec -- sh -c 'echo begun; read word'`
-  const held = [reads, reads, reads, atTerminal(reads), atTerminal(reads)].map(line => begin(author, line))
-  for (const each of held) await each.prints('begun')
-  await author.succeed('release compose.yaml --yes --no-wait --schedule manual')
-  await expect.poll(() => author.succeed('peer rehearse'), patience).toBeDefined()
-  for (const each of held) each.child.stdin.write('end\n')
-  for (const each of held) expect(await each.ended).toMatch(/\[0]$/)
-})
-
-test('a command sets up a service that has never started, with its database', options, async () => {
-  const web = { ...after('cat /data/ready || exit 1'), ports: ['80'], volumes: ['./data:/data'], depends_on: ['db'] }
-  const author = await authorOfStack({ web, db: { expose: [80] } })
-  await author.succeed('network create --no-passphrase --program compose.yaml')
-  const peer = author.network.addPeer('first')
-  await startAsOrdinaryUser(peer, { words: ['--http', '0'] })
-  await peer.until('fails', ({ problems }) => problems.join().includes('ended before'))
-  expect(await run(author, atTerminal('instar exec -- stty size'))).toMatch(/^31 97\s+\[0]/)
-  expect(await run(author, `instar exec -- sh -c "${at('db', 'echo tables')} > /data/ready"`)).toBe(' [0]')
-  await peer.until('serves', ({ served }) => served !== undefined)
-  expect(await sh(peer, 'cat /data/ready')).toBe('tables')
-})
-
-test('an upgrade waits for a command in a folder program, and a rollback or a deadline ends it', options, async () => {
-  const author = await Author.with({ 'app/name': 'one' })
-  const [peer] = await author.start('--program app --endpoint none -- sleep 600', 1)
-  await peer.until('serves', ({ served }) => served !== undefined)
-  const hold = async () => {
-    const held = begin(
-      author,
-      `exec instar exec -- sh -c 'trap "echo resumed" CONT; cat name; until cat > {data}/note; do :; done'`
-    )
-    await held.prints('one')
-    return held
-  }
-  expect(await run(author, atTerminal('instar exec -- stty size'))).toMatch(/^31 97\s+\[0]/)
-  const first = await hold()
-  expect(await author.fail(2, 'peer backup backup.tar')).toContain('instar exec')
-  await author.succeed('release app --yes --stable 1h --no-wait')
-  await expect.poll(() => author.succeed('status'), patience).toMatch(/command\s+of\s+`instar\s+exec`\s+runs/)
-  await author.succeed('peer rehearse')
-  first.child.stdin.end('typed')
-  expect(await first.ended).toBe('oneresumed [0]')
-  await runs(peer, 2)
-  const second = await hold()
-  await peer.control.rollBack(2)
-  expect(await second.ended).toMatch(/ended the command, because it switches to version 1\. \[137]/)
-  expect(await run(author, 'instar exec -- cat {data}/note')).toBe('typed [0]')
-  const third = await hold()
-  await author.succeed(`release app ${quickly} --supersedes 2 --deadline 1s --deadline-spread 0s`)
-  expect(await third.ended).toContain('switches to version 3')
 })
 
 test('a restart or a value restarts only its processes, and the log shows their lines', options, async () => {
@@ -204,22 +135,3 @@ test(
     expect(await look()).toBe('old new old')
   }
 )
-
-test('a renamed volume needs an answer, and the operator who approves sees the warning', options, async () => {
-  const { author, peer } = await startStack({ web: { ports: ['80'], volumes: ['./files:/files'] } })
-  await sh(peer, 'touch /files/a')
-  const stack = { front: { ports: ['80'], volumes: ['uploads:/moved'] }, worker: { volumes: ['uploads:/in'] } }
-  writeStack(author, stack, { volumes: { uploads: { name: 'files' } } })
-  expect(await author.succeed(`release compose.yaml ${quickly}`)).not.toContain('EMPTY')
-  expect(await sh(peer, 'ls /moved')).toBe('a')
-  writeStack(author, stack, { volumes: { uploads: {} } })
-  expect(await author.fail(2, `release compose.yaml ${quickly}`)).toMatch(
-    /drops the volume files.*name: files.*--had uploads=none/s
-  )
-  await author.succeed(`release compose.yaml ${quickly} --had uploads=none --schedule manual --no-wait`)
-  await peer.until('asks', ({ versions }) => versions.at(-1)?.approval !== undefined)
-  expect(await author.succeed('peer approve 3')).toMatch(/WARNING .*no longer sees.*: files.\n.*start EMPTY.*: uploads/)
-  await peer.until('commits', ({ floor }) => floor === 3)
-  await author.succeed(`revert --on current ${quickly} --schedule eager`)
-  expect(await sh(peer, 'ls /moved')).toBe('a')
-})

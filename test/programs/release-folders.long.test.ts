@@ -47,3 +47,22 @@ test(
     expect(await http(peer, '/notes', undefined, 1)).toEqual(notes)
   }
 )
+
+test(
+  'a folder can change the command, and its layout counts as changed without `--back exact`',
+  { timeout },
+  async () => {
+    const author = await Author.with(files)
+    const [peer] = await author.start(`--program one --adopt data ${command}`, 1)
+    expect(await author.fail(2, `release two ${command} {WORD}`)).toContain('add --config WORD')
+    await author.succeed(`release two ${quickly} --no-wait --config WORD ${command} {WORD}`)
+    await peer.until('waits for the value', ({ versions }) => versions.some(each => each.reason?.includes('WORD')))
+    await author.succeed('service config --set WORD --file word')
+    await peer.until('has committed', ({ floor }) => floor === 2)
+
+    expect(await author.fail(1, `revert ${quickly}`)).toContain('Version 2 stays')
+    expect(await http(peer, '/')).toBe('two adopted hello')
+    await author.succeed(`release one --reads 2 ${quickly}`)
+    expect(await http(peer, '/')).toBe('one adopted')
+  }
+)

@@ -35,22 +35,3 @@ test('a program is adopted, released, repaired and reverted without a module or 
   expect(await http(peer, '/')).toBe('two adopted')
   expect(await lastHostMs()).toBe(startedMs)
 })
-
-test(
-  'a folder can change the command, and its layout counts as changed without `--back exact`',
-  { timeout },
-  async () => {
-    const author = await Author.with(files)
-    const [peer] = await author.start(`--program one --adopt data ${command}`, 1)
-    expect(await author.fail(2, `release two ${command} {WORD}`)).toContain('add --config WORD')
-    await author.succeed(`release two ${quickly} --no-wait --config WORD ${command} {WORD}`)
-    await peer.until('waits for the value', ({ versions }) => versions.some(each => each.reason?.includes('WORD')))
-    await author.succeed('service config --set WORD --file word')
-    await peer.until('has committed', ({ floor }) => floor === 2)
-
-    expect(await author.fail(1, `revert ${quickly}`)).toContain('Version 2 stays')
-    expect(await http(peer, '/')).toBe('two adopted hello')
-    await author.succeed(`release one --reads 2 ${quickly}`)
-    expect(await http(peer, '/')).toBe('one adopted')
-  }
-)

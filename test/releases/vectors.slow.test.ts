@@ -12,7 +12,7 @@ test('every package has the number of this release', () => {
     expect(jsonOf(clone, file)).toMatchObject({ version: instarVersion })
 })
 
-const readable = releases.filter(each => !refusedReleases.includes(each))
+const newest = releases.at(-1)!
 
 test.each(refusedReleases)('a data directory of Instar %s is refused, and stays unchanged', async release => {
   const home = await unpack(join(vectors, release))
@@ -23,10 +23,11 @@ test.each(refusedReleases)('a data directory of Instar %s is refused, and stays 
   await expect(run('diff', ['-r', home, await unpack(join(vectors, release))])).resolves.toMatchObject({ stdout: '' })
 })
 
-describe.each(readable)('the vectors of %s', release => testVectors(join(vectors, release)))
+// vectors.long.test.ts reads those of the earlier releases.
+describe(`the vectors of ${newest}`, () => testVectors(join(vectors, newest)))
 
 test('a directory of a newer release starts if it is readable, and otherwise asks for an update', async () => {
-  const home = await unpack(join(vectors, readable.at(-1)!))
+  const home = await unpack(join(vectors, newest))
   const instar = new Installation(clone, home)
   const write = (name: string, value: object) => writeFile(join(home, 'one', name), JSON.stringify(value))
   const mark = jsonOf(home, 'one/release.json') as object

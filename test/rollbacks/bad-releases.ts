@@ -19,7 +19,7 @@ let moduleOf: (release: string) => Promise<string>
 /** The newest version of the network. */
 let version: number
 
-/** The main job has one test of each kind of failure. The long job has all tests. */
+/** The main job has one test for a class, and one for a program. The long job has all tests. */
 type Job = 'slow' | 'long'
 
 /** Declares the tests of a class at `size` peers. A trial that does not fail lasts for `stable`. */
@@ -39,6 +39,8 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       expect((await instar(canary, 'why')).out).toContain('last in order called by http:(local)')
     })
 
+    if (job === 'slow') return
+
     test('that crashes on one call in ten is rolled back at the second crash, and no other call fails', async () => {
       const stopFrontEnds = startFrontEnds()
       await release('crashes', '--stable', stable)
@@ -50,8 +52,7 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       expect(await stopFrontEnds(canary)).toBe(2)
     })
 
-    const probes = job === 'slow' ? ['fails its probe'] : ['fails its probe', 'hangs in its probe']
-    test.each(probes)('that %s is rolled back without any caller', async name => {
+    test.each(['fails its probe', 'hangs in its probe'])('that %s is rolled back without any caller', async name => {
       await release(name, '--stable', stable, '--health', 'probe:check/1s/3s')
       await expectStopped('rolledBack', /it missed 3 probes of check in a row/, /it missed 3 probes/)
     })
@@ -62,8 +63,6 @@ export function describeBadClass(job: Job, size: number, stable: string): void {
       await expectStopped('failed', /a library is missing/, /its code could not be loaded/)
       await stopFrontEnds()
     })
-
-    if (job === 'slow') return
 
     test.each([
       ['throws', 'queued call'],
@@ -133,28 +132,27 @@ export function describeBadProgram(job: Job, size: number, stable: string): void
       expect(await stopFrontEnds(canary)).toBeGreaterThanOrEqual(20)
     })
 
+    if (job === 'slow') return
+
     const starts = [
       ['cannot start', 0],
       ['starts only in rehearsals', 1]
     ] as const
-    test.each(job === 'slow' ? starts.slice(1) : starts)(
-      'that %s fails no call, and the old program is stopped %i times',
-      async (name, stops) => {
-        const countStarts = async (): Promise<number> => {
-          const counts = await Promise.all(peers.map(async peer => (await fetch(`${peer.httpUrl}/starts`)).text()))
-          return counts.reduce((sum, count) => sum + Number(count), 0)
-        }
-        const before = await countStarts()
-        const stopFrontEnds = startFrontEnds()
-        await release(name, '--stable', stable)
-        await expectProblem(new RegExp(`Version ${version} .*ended before it was ready`))
-        expect(JSON.stringify(await Promise.all(peers.map(async peer => progressOf(await peer.status()))))).toContain(
-          'code 3'
-        )
-        await stopFrontEnds()
-        expect((await countStarts()) - before).toBe(stops)
+    test.each(starts)('that %s fails no call, and the old program is stopped %i times', async (name, stops) => {
+      const countStarts = async (): Promise<number> => {
+        const counts = await Promise.all(peers.map(async peer => (await fetch(`${peer.httpUrl}/starts`)).text()))
+        return counts.reduce((sum, count) => sum + Number(count), 0)
       }
-    )
+      const before = await countStarts()
+      const stopFrontEnds = startFrontEnds()
+      await release(name, '--stable', stable)
+      await expectProblem(new RegExp(`Version ${version} .*ended before it was ready`))
+      expect(JSON.stringify(await Promise.all(peers.map(async peer => progressOf(await peer.status()))))).toContain(
+        'code 3'
+      )
+      await stopFrontEnds()
+      expect((await countStarts()) - before).toBe(stops)
+    })
   })
 }
 

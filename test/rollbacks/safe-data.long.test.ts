@@ -1,9 +1,10 @@
 import { once } from 'node:events'
-import { readdir } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
 import { runInstar } from '@instar/local-network'
-import { afterEach, expect, onTestFinished, test } from 'vitest'
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import {
   add,
@@ -17,7 +18,8 @@ import {
   read,
   rehearsed,
   release,
-  serves
+  serves,
+  patience
 } from './diary.js'
 
 afterEach(() => network.stop())
@@ -72,3 +74,40 @@ test(
     expect(await readdir(folder)).not.toContain('fragile.index')
   }
 )
+
+test(
+  'adopted data stays at its path through an upgrade and gc, and rehearsals do not touch it',
+  needs('bubblewrap'),
+  async () => {
+    const folder = await adoptDiary()
+    await release('fragile', { stable: '0s' })
+    expect((await rehearsed()).warnings).toBeUndefined()
+    expect(await readdir(folder)).not.toContain('fragile.index')
+    await peer.control.approve(2)
+    await reaches('committed')
+    await add('new')
+    await release('broken')
+    await reaches('failed')
+    expect(await readdir(folder)).not.toContain('broken.index')
+    await instar('peer', 'policy', 'old-states', '0s', '1GiB')
+    expect(await instar('peer', 'gc')).toMatch(/Deleted.*\n +state of version 1/)
+    await peer.kill()
+    await peer.start()
+    await serves()
+    expect([await read(), await readFile(join(folder, 'text'), 'utf8')]).toEqual(['old new', 'old new'])
+  }
+)
+
+test('without bubblewrap, a broken release first starts in the real upgrade, which undoes its changes', async () => {
+  vi.stubEnv('PATH', '/nonexistent')
+  const folder = await adoptDiary().finally(() => vi.unstubAllEnvs())
+  expect(await instar('status')).toMatch(/no sandbox.*install the package bubblewrap.*programs are not rehearsed/)
+  await release('broken')
+  await rehearsed()
+  expect(await plan()).toContain('(`bwrap`) is not installed')
+  await peer.control.approve(2)
+  await peer.until('has tried', ({ problems }) => problems.join().includes('ended before it was ready'))
+  await peer.control.hold(2)
+  expect(await read()).toBe('old ')
+  await expect.poll(() => readdir(folder), patience).toEqual(['.instar-peer', 'first.index', 'home', 'text'])
+})

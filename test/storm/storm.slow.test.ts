@@ -27,11 +27,11 @@ function search(among: fc.Arbitrary<Scenario>, numRuns: number): Promise<void> {
 const timeout = budget(600_000, 7_200_000)
 
 it('keeps all promises through any releases, orders and faults', { timeout }, () =>
-  search(scenarios, propertyRuns(80, 5000))
+  search(scenarios, propertyRuns(30, 5000))
 )
 
 it('keeps all promises with channels, promotions and changes of channel', { timeout }, () =>
-  search(scenariosWithChannels, propertyRuns(25, 2000))
+  search(scenariosWithChannels, propertyRuns(10, 2000))
 )
 
 const settles = { thenMs: 15 * minuteMs }

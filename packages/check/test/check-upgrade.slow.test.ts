@@ -16,6 +16,7 @@ import {
   type SimulationContext,
   type TwinInit
 } from '@instar/simulator-runtime'
+import { propertyRuns } from '../../../test/property-budget.js'
 
 const key = z.enum(['a', 'b'])
 type Name = z.infer<typeof key>
@@ -178,7 +179,7 @@ const specification = defineSpecification(upgrade, {
 })
 
 let mapped = 0
-const budget = { histories: 25 }
+const budget = { histories: propertyRuns(10, 150) }
 
 describe('the checker', () => {
   it('finds no flaw in a correct upgrade', { timeout: 60_000 }, async () => {
@@ -188,8 +189,8 @@ describe('the checker', () => {
       seed: 1,
       budget
     })
-    expect(describeReport(report)).toContain('No flaw found in 25 histories')
-    expect(report).toMatchObject({ passed: true, histories: 25, unspecified: [] })
+    expect(describeReport(report)).toContain(`No flaw found in ${budget.histories} histories`)
+    expect(report).toMatchObject({ passed: true, ...budget, unspecified: [] })
   })
 
   it.each([
@@ -207,7 +208,7 @@ describe('the checker', () => {
       seed: 1,
       budget
     })
-    expect(describeReport(report)).toContain('No flaw found in 25 histories')
+    expect(describeReport(report)).toContain(`No flaw found in ${budget.histories} histories`)
   })
 
   it.each([

@@ -6,7 +6,10 @@ import { CallError } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instar, instarOn, objectsOf, startInstar } from './instar.js'
+import { instarHere } from './in-process.js'
+import { instarOn, objectsOf, startInstar } from './instar.js'
+
+const instar = (cwd: string, ...args: readonly string[]) => instarHere(cwd, args)
 
 let folder: string
 let peer: FakePeer

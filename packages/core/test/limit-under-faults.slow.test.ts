@@ -114,7 +114,7 @@ it(
   () => {
     fc.assert(
       fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
-      { numRuns: propertyRuns(100, 10_000), endOnFailure: true }
+      { numRuns: propertyRuns(30, 10_000), endOnFailure: true }
     )
   }
 )

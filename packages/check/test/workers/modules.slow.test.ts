@@ -1,8 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { checkUpgrade, describeReport } from '../../src/index.js'
-
-const module = (name: string): URL => new URL(`./modules/${name}`, import.meta.url)
-const specifications = [module('tags.specification.mjs')]
+import { checkUpgrade } from '../../src/index.js'
+import { module, specifications } from './module-files.js'
 
 describe('a check of modules', () => {
   it('runs in several workers and reports progress', { timeout: 60_000 }, async () => {
@@ -32,27 +30,6 @@ describe('a check of modules', () => {
       actual: '0'
     })
     expect(report.failure?.transcript).toContain('upgrade to 2')
-  })
-
-  it(
-    'finds the same flaw without a specification, because no event may change an answer (R10)',
-    { timeout: 60_000 },
-    async () => {
-      const versions = [module('names.mjs'), module('tags-forgotten.mjs')]
-      const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1 })
-      expect(failure).toMatchObject({ kind: 'identity', actual: '0' })
-      expect(failure?.text).toContain('has another answer after upgrade')
-    }
-  )
-
-  it('finds state that is kept in a variable, because a new process loses it', { timeout: 60_000 }, async () => {
-    const report = await checkUpgrade({
-      versions: [module('names.mjs'), module('tags-remembered.mjs')],
-      specifications,
-      seed: 1,
-      workers: 2
-    })
-    expect(report.failure?.transcript, describeReport(report)).toMatch(/restart|crash/)
   })
 
   it('changes the time zone in a restricted process too', { timeout: 60_000 }, async () => {

@@ -1,0 +1,58 @@
+import { join } from 'node:path'
+import { expect } from 'vitest'
+import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
+import * as folder from '../../src/files/data-folder.js'
+import { makeDirectory } from '../../src/files/directories.js'
+import { listing, shell } from './folders.js'
+
+const { signal } = new AbortController()
+export const openFiles = () => Promise.resolve(new Set<number>())
+export const start = `mkdir -p a/deep b locked; for n in one two a/x a/y a/deep/z b/x locked/x; do echo $n > $n; done
+  ln a/x b/twin; ln -s one link; touch -d 2020-01-01 a/x b/x one two; chmod 555 locked`
+export const trial = 'echo ONE > one; touch -d 2020-01-01 one; echo >> a/x; mv a/deep new; chmod 700 b'
+
+export class States {
+  readonly kept = new Map<string, string>()
+  current = 's0'
+  #count = 0
+  constructor(readonly state: string) {}
+
+  /** Makes a chain of three snapshots: s0, s1 and s2. */
+  static async create(parent: string, script = start, bound?: string): Promise<States> {
+    const states = new States(join(parent, 'state'))
+    if (bound !== undefined) await writeBinding(states.state, bound)
+    await makeDirectory(states.state, 's0')
+    await folder.occupy(states.state, { space: 's0' }, signal)
+    states.run(script)
+    for (let i = 0; i < 3; i++) await states.prepare().then(() => states.release())
+    return states
+  }
+
+  run(script: string): string {
+    return shell(dataFolderOf(this.state), script)
+  }
+
+  prepare() {
+    return folder.prepareSnapshot(this.state, true, signal, { openFiles })
+  }
+
+  note(): void {
+    this.kept.set(this.current, listing(dataFolderOf(this.state)))
+  }
+
+  async release(): Promise<void> {
+    this.note()
+    await folder.takeSnapshot(this.state, { from: this.current, to: (this.current = `s${++this.#count}`) }, signal)
+  }
+
+  /** The listing counts the names of each file, so it also shows a shared file in the data. */
+  async enter(space: string, where = ''): Promise<void> {
+    await folder.occupy(this.state, { space, keep: [...this.kept.keys()] }, signal)
+    this.current = space
+    expect(listing(dataFolderOf(this.state)), `${space} ${where}`).toBe(this.kept.get(space))
+  }
+
+  async checkAll(where = ''): Promise<void> {
+    for (const space of [...this.kept.keys()].reverse()) await this.enter(space, where)
+  }
+}

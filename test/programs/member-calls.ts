@@ -1,0 +1,26 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { LocalPeer } from '@instar/local-network'
+import type { ProgramMember } from '@instar/program'
+
+export const prices = join(import.meta.dirname, '../../packages/examples/src/prices')
+
+export async function membersAt(peer: LocalPeer): Promise<ProgramMember[]> {
+  return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]
+}
+
+/** Returns the address at which the program of one peer reaches an endpoint of another. */
+export async function addressOf(from: LocalPeer, to: LocalPeer, endpoint = 'port'): Promise<string> {
+  return (await membersAt(from)).find(each => each.id === to.id)!.endpoints[endpoint]!
+}
+
+/** Answers with its arguments and its caller. The endpoint `raw` echoes. With `quorum`, it is ready only when it has reached itself there. */
+export const server = `
+import http from 'node:http'
+import net from 'node:net'
+const [port, raw, ...words] = process.argv.slice(2)
+if (raw !== 'none') net.createServer(socket => socket.on('error', () => {}).pipe(socket)).listen(raw, '127.0.0.1')
+const serve = () => http.createServer((request, response) =>
+  response.end(JSON.stringify({ words, caller: request.headers['instar-caller'] }))).listen(port, '127.0.0.1')
+if (words[0] !== 'quorum') serve()
+else net.connect(words[1].split(':')[1], words[1].split(':')[0]).once('data', serve).write('?')`
