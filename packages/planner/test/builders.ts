@@ -1,0 +1,274 @@
+// Builds the inputs of the planner. The service has the class `Shop`. A contract has one query, and the tests call it by that query's name.
+import type { BuiltBundle, ContractFacts, ModuleFacts } from '@instar/bundler'
+import {
+  appendVersion,
+  baseOf,
+  classesAt,
+  defined,
+  encodeDescriptor,
+  parentsOf,
+  parseDescriptor,
+  revertMark,
+  sha256Hex,
+  sourceVersionOf,
+  toCanonicalJson,
+  type ClassUpgrade,
+  type Descriptor,
+  type Program,
+  type Steps,
+  type VersionLog
+} from '@instar/core'
+import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
+import { expect } from 'vitest'
+import type { Draft } from '../src/draft/draft-upgrade.js'
+import type { BuiltClass, Knowledge, ReleaseTerms } from '../src/draft/inputs.js'
+
+/** How a version changes one class. The default is a patch of `Shop`. A program stays a program, and keeps its settings. */
+interface Change extends Partial<Omit<ClassUpgrade, 'program'>> {
+  /** The name of the contract. Default: that of the base, or `a`. */
+  readonly contract?: string
+  /** The name of the code. Default: `v1` in version 1, and so on. */
+  readonly code?: string
+  readonly program?: Partial<Program>
+}
+
+/** A published version. It has an upgrade from each parent and each superseded version, apart from those in `withoutUpgradeFrom`. */
+export interface Version extends Change, Partial<Omit<Descriptor, 'classes' | 'steps'>> {
+  readonly classes?: readonly Change[]
+  readonly steps?: Partial<Steps>
+}
+
+const network = '0'.repeat(64)
+const createdAt = '2029-01-01T00:00:00.000Z'
+const schedule = { strategy: { type: 'eager' }, deadline: createdAt, deadlineSpreadMs: 0 } as const
+
+/** Version 1 of a class. */
+export const first: Version = {}
+/** Version 1 of a service with the two classes `Shop` and `Mail`. */
+export const shopAndMail: Version = { classes: [{}, { newClass: 'Mail' }] }
+/** A release of a program. */
+export const folder: Version = { program: {} }
+/** New code with the same contract. */
+export const patch: Version = {}
+/** An upgrade that keeps the contract, and converts the state. */
+export const transform = { transform: 'whole' } as const
+/** A release of a program with the `--migrate` of Instar 0.3.0. */
+export const migrate: Version = { ...transform, program: { migrate: ['convert'] } }
+/** An upgrade with direct simulation objects. */
+export const direct = (contract: string): Version => ({ contract, future: 'direct', past: 'direct', ...transform })
+/** An upgrade with a twin. */
+export const twin = (contract: string): Version => ({
+  contract,
+  future: 'twin',
+  past: 'twin',
+  transform: 'mapping',
+  back: 'exact'
+})
+/** A release that follows `base` in the channel `beta`. */
+export const beta = (base: number, more?: Version): Version => ({ channels: { beta: base }, ...more })
+/** A release that follows `base` in the channel `stable`, in a network with channels. */
+export const stable = (base: number, more?: Version): Version => ({ channels: { stable: base }, ...more })
+/** A release of a program with these steps in its folder. */
+export const withSteps = (...names: string[]): Version => ({ steps: { files: stepFiles(...names) } })
+/** An update of Instar. */
+export const update = (release = '0.5.0'): Version => ({
+  classes: [],
+  instar: { release, files: {}, schedule, stableMs: 0 }
+})
+
+/** Returns the files of steps. The part behind the hyphen stands for the code, so `1-a` and `2-a` have the same hash. */
+export function stepFiles(...names: string[]): Steps['files'] {
+  return Object.fromEntries(names.map(name => [name, sha256Hex(name.replace(/.*-/, '')).slice(0, 8)]))
+}
+
+/** Returns the contract whose only method is this query. */
+export function contractWith(query: string, name = 'Shop') {
+  return { name, methods: [{ name: query, kind: 'query', input: 'in', output: 'out' }] } satisfies ContractFacts
+}
+
+const hashContract = (query: string, name: string) => sha256Hex(toCanonicalJson(contractWith(query, name)))
+const findContract = ({ newClass, contract }: ClassUpgrade) =>
+  ['a', 'b', 'c', 'd'].find(each => hashContract(each, newClass) === contract)!
+
+/** Returns a program whose files have the name `code`. */
+export function createProgram(code: string, settings?: Partial<Program>): Program {
+  return { run: ['shop'], config: [], ...settings, files: { any: sha256Hex(code) } }
+}
+
+/** Returns the log of these versions, which begin with version 1. It calls no function of the planner. */
+export function createLog(...versions: Version[]): VersionLog {
+  return versions.reduce(publish, [])
+}
+
+function publish(log: VersionLog, { steps, classes, notes = '', runtime = '>=0.0.0', ...fields }: Version): VersionLog {
+  const { channels, includes, supersedes = [], withoutUpgradeFrom, reverts, instar, ...change } = fields
+  const [version, previous] = [log.length + 1, log.at(-1)?.chainId ?? network]
+  const place = { version, supersedes, ...defined({ channels, includes, withoutUpgradeFrom, reverts, instar }) }
+  const sources = [...parentsOf(place), ...supersedes].filter(each => !withoutUpgradeFrom?.includes(each))
+  return appendVersion(log, {
+    ...{ format: 1, network, previous, title: `version ${version}`, notes, createdAt, runtime, ...place },
+    ...(steps && { steps: [{ className: 'Shop', files: {}, gone: [], accepted: [], had: {}, ...steps }] }),
+    classes: sources.flatMap(from => (classes ?? [change]).map(each => toUpgrade(each, log, from, baseOf(place))))
+  })
+}
+
+function toUpgrade(change: Change, log: VersionLog, from: number, base: number): ClassUpgrade {
+  const { newClass = 'Shop', code = `v${log.length + 1}`, contract: query, program: settings, ...fields } = change
+  const [before, inherited] = [from, base].map(each => classesAt(log, each).get(newClass))
+  const contract = hashContract(query ?? (inherited ? findContract(inherited) : 'a'), newClass)
+  const program =
+    (settings ?? inherited?.program) &&
+    createProgram(code, defined({ ...inherited?.program, migrate: undefined, ...settings }))
+  const compatible = before?.contract === contract
+  return {
+    ...{ transform: 'none', durability: 'os', schedule, probationMs: 0, stableMs: 0, retirement: { quietMs: 0 } },
+    ...defined({ from: from === log.length ? undefined : from, oldClass: before?.newClass, program }),
+    newClass,
+    contract,
+    compatible,
+    // All folders with one contract share a module.
+    bundle: program ? contract : sha256Hex(newClass + code),
+    entry: `${code}.mjs`,
+    state: program ? 'directory' : 'managed',
+    back: compatible && !program && !fields.transform ? 'exact' : 'copy',
+    ...fields
+  }
+}
+
+/** Returns the module `<code>.ts`. By default, it defines the class `Shop` with the contract `a`. */
+export function classModule(code = 'new', facts: Partial<ModuleFacts> = {}): BuiltClass {
+  const { newClass = 'Shop' } = facts
+  return {
+    built: { bundle: sha256Hex(newClass + code), entry: `${code}.mjs` } as BuiltBundle,
+    facts: {
+      kind: 'class',
+      newClass,
+      contract: contractWith('a', newClass),
+      transform: 'none',
+      state: 'managed',
+      compatible: false,
+      ...facts
+    },
+    source: `${code}.ts`,
+    hints: []
+  }
+}
+
+/** Returns the module `<from>-to-<to>.ts`, which upgrades `Shop` between these contracts with a transform. */
+export function upgradeModule(from: string, to: string, facts?: Partial<ModuleFacts>): BuiltClass {
+  const contracts = { oldContract: contractWith(from), contract: contractWith(to), compatible: from === to }
+  return classModule(`${from}-to-${to}`, { kind: 'upgrade', oldClass: 'Shop', ...contracts, ...transform, ...facts })
+}
+
+/** Returns the module `<code>.ts`, which defines `Shop` as a program. */
+export function programModule(code = 'new', settings?: Partial<Program>, steps?: Steps['files']): BuiltClass {
+  const builtProgram = { program: createProgram(code, settings), steps, bundles: [], hints: [] }
+  return { ...classModule(code, { state: 'directory' }), builtProgram }
+}
+
+/** What a peer announces about one version. */
+export type Progress = NeighbourStatus['versions'][number]
+
+/** Returns the live member `ada`, which has committed the version that it runs. */
+export function peerAt(running: number, more?: Partial<NeighbourStatus>): NeighbourStatus {
+  const member = { peer: 'ada', class: 'Shop', instar: '0.5.0', admitted: true, reachable: true }
+  return { ...member, running, floor: running, versions: [], ...more } as NeighbourStatus
+}
+
+/** Like {@link peerAt}, in the channel `beta`. */
+export const testerAt = (running: number, more?: Partial<NeighbourStatus>) =>
+  peerAt(running, { channel: 'beta', ...more })
+/** A member that has stayed at the version before this one, because this one has failed. */
+export const failedAt = (version: number, more?: Partial<Progress>) =>
+  peerAt(version - 1, { versions: [{ version, phase: 'failed', reason: 'it crashed', ...more }] })
+/** A member that runs this version on trial. */
+export const onTrial = (version: number, more?: Partial<Progress>) =>
+  peerAt(version, { floor: version - 1, versions: [{ version, phase: 'trial', ...more }] })
+/** The same member, after it has gone silent. */
+export const silent = (peer: NeighbourStatus) => ({ ...peer, reachable: false })
+/** The same member, in the channel `beta`. */
+export const inBeta = (peer: NeighbourStatus) => ({ ...peer, channel: 'beta' })
+
+/** What the author's peer knows besides the log. */
+export interface Situation {
+  /** The other peers. They get the names ada, ben, cy and dan, in this order. */
+  readonly peers?: readonly NeighbourStatus[]
+  readonly halted?: readonly number[]
+  readonly reverted?: readonly number[]
+  readonly forks?: readonly number[]
+  /** The version that the author's peer `me` has committed. Without it, that peer is a visitor. */
+  readonly localVersion?: number
+  /** Further fields of the status. */
+  readonly local?: Partial<Record<keyof PeerStatus, unknown>>
+}
+
+/** Returns a status with the fields that the planner reads. */
+export function createStatus({
+  peers = [],
+  halted = [],
+  reverted = [],
+  forks = [],
+  localVersion,
+  local
+}: Situation = {}): PeerStatus {
+  const halts = [
+    ...halted.map(version => ({ version, reason: 'too slow' })),
+    ...reverted.map(version => ({ version, reason: revertMark }))
+  ]
+  return {
+    ...peerAt(localVersion ?? 0, { peer: 'me' }),
+    joined: localVersion !== undefined,
+    running: { version: localVersion ?? 0 },
+    host: {},
+    trust: { halts, forks },
+    peers: peers.map((each, i) => ({ ...each, peer: ['ada', 'ben', 'cy', 'dan'][i] })),
+    ...local
+  } as unknown as PeerStatus
+}
+
+/** Returns the knowledge of a peer that has the code of all these versions. */
+export function createKnowledge(versions: Version[], situation?: Situation): Knowledge {
+  const log = createLog(...versions)
+  const at = async (newClass: string, version: number): Promise<BuiltClass> => {
+    const upgrade = classesAt(log, version).get(newClass)!
+    const { bundle, entry, state, program } = upgrade
+    return {
+      ...classModule(`${newClass}-${version}`, {
+        newClass,
+        state,
+        contract: contractWith(findContract(upgrade), newClass)
+      }),
+      built: { bundle, entry } as BuiltBundle,
+      builtProgram: program && { program, bundles: [], hints: [] }
+    }
+  }
+  return { log, status: createStatus(situation), published: { at } }
+}
+
+/** The terms of a release. All durations differ, so that a test notices a mix-up. */
+export const terms: ReleaseTerms = {
+  title: 'Next',
+  notes: '',
+  nowMs: Date.parse('2030-01-01T00:00:00Z'),
+  schedule: { strategy: { type: 'eager' }, bundles: [], hints: [] },
+  deadline: 1000,
+  deadlineSpread: 2000,
+  probation: 3000,
+  stable: 4000,
+  retireAfter: 5000
+}
+
+/** Checks that peers would accept a draft, and returns the entry module for each source version, as in `2 new.mjs`. */
+export function listUpgrades({ descriptor }: Draft): string[] {
+  expect(parseDescriptor(encodeDescriptor(descriptor))).toMatchObject({ verdict: 'accept' })
+  return descriptor.classes.map(each => `${sourceVersionOf(each, descriptor.version)} ${each.entry}`)
+}
+
+/** Returns the hints of a draft, without the comparison of contracts that each patch has. */
+export const listHints = ({ hints }: Draft) => hints.filter(each => !each.startsWith('The contract of'))
+
+/** Matches a text that contains these words. */
+export const containing = (words: string): unknown => expect.stringContaining(words)
+
+/** Matches the error for open questions whose text has these words, and which these options answer. */
+export const asking = (words: string, options: string) => ({ message: containing(words), options: options.split(' ') })

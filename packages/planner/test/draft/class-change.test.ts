@@ -1,0 +1,88 @@
+import type { ContractFacts } from '@instar/bundler'
+import { classesAt, defined, type Health } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import { changeOf, healthOf, patchOf } from '../../src/draft/class-change.js'
+import { classModule, containing, createLog, programModule, shopAndMail, upgradeModule } from '../builders.js'
+
+const known = classesAt(createLog(shopAndMail), 1)
+const probing = (method: string): Health => ({ probe: { method } })
+const withMethods = (...methods: ContractFacts['methods']) =>
+  classModule('new', { contract: { name: 'Shop', methods } })
+const twoQueries = withMethods({ name: 'count', kind: 'query' }, { name: 'list', kind: 'query' })
+
+describe('an upgrade', () => {
+  it('takes its models, its reverse transform and its health policy from the module', () => {
+    const [models, own] = [
+      { future: 'direct', past: 'shadowed' } as const,
+      { reverse: { loses: 'tags' }, health: probing('b') }
+    ]
+    expect(changeOf(upgradeModule('a', 'b', { ...models, ...own }), known)).toEqual({
+      fields: {
+        oldClass: 'Shop',
+        newClass: 'Shop',
+        compatible: false,
+        transform: 'whole',
+        state: 'managed',
+        ...models
+      },
+      ...own,
+      hints: []
+    })
+  })
+
+  it('needs an old class that the network has', () => {
+    const module = upgradeModule('a', 'b', { oldClass: 'Store' })
+    expect(() => changeOf(module, known)).toThrow(
+      'a-to-b.ts upgrades the class Store, but the newest version of the network has only Shop, Mail.'
+    )
+    expect(() => changeOf(module, known, 3)).toThrow('but version 3 has only')
+  })
+
+  it.each([{ future: 'twin' }, { past: 'shadowed' }] as const)('of a program cannot have %j', models => {
+    const module = { ...programModule(), ...upgradeModule('a', 'b', models) }
+    expect(() => changeOf(module, known)).toThrow('does not work with a program')
+  })
+})
+
+describe('a patch', () => {
+  it('must keep the contract', () => {
+    const before = { ...upgradeModule('a', 'b').facts, version: 2 }
+    expect(() => patchOf(classModule(), before)).toThrow(
+      'new.ts is not a patch of Shop, because its contract differs from version 2: it has the new method a. A changed contract needs an upgrade (defineUpgrade).'
+    )
+    expect(() => patchOf(classModule(), before, true)).toThrow('or add it with --from 2=<module>.')
+  })
+
+  it.each([
+    [
+      'with JSON Schemas',
+      classModule(),
+      ['as in version 2. Check yourself that conditions in code, such as refine, have not changed.']
+    ],
+    ['without JSON Schemas', twoQueries, ['the validators of count, list, which have no JSON Schema.']],
+    ['without methods', withMethods(), []]
+  ])('says what the author must compare in a contract %s', (_, module, hints) => {
+    expect(patchOf(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))
+  })
+})
+
+describe('the health policy', () => {
+  const combine = (health?: Health, option?: Health, module = twoQueries) =>
+    healthOf(module, { ...changeOf(module, known), ...defined({ health }) }, option)
+
+  it('comes from the module, unless --health overrides it', () => {
+    expect(combine()).toBeUndefined()
+    expect(combine(undefined, {})).toEqual({})
+    expect(combine(probing('count'))).toEqual(probing('count'))
+    expect(combine(probing('count'), probing('list'))).toEqual(probing('list'))
+  })
+
+  it.each([
+    ['count, list', twoQueries],
+    ['none', withMethods({ name: 'buy', kind: 'command' })]
+  ])('can probe only a query, of which the class has: %s', (queries, module) => {
+    expect(() => combine(undefined, probing('buy'), module)).toThrow(
+      `new.ts cannot use the probe buy, because Shop has no query of that name. Its queries are: ${queries}.`
+    )
+  })
+})

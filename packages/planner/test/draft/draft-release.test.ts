@@ -1,0 +1,304 @@
+import type { Program } from '@instar/core'
+import { describe, expect, it, vi } from 'vitest'
+import { draftRelease, type ReleaseChoices, type Source } from '../../src/draft/draft-release.js'
+import type { BuiltProgram } from '../../src/draft/inputs.js'
+import {
+  asking,
+  beta,
+  classModule,
+  containing,
+  contractWith,
+  createKnowledge,
+  createProgram,
+  direct,
+  failedAt,
+  first,
+  folder,
+  inBeta,
+  listHints,
+  listUpgrades,
+  patch,
+  peerAt,
+  programModule,
+  silent,
+  stable,
+  stepFiles,
+  terms,
+  testerAt,
+  transform,
+  update,
+  upgradeModule,
+  withSteps,
+  type Situation,
+  type Version
+} from '../builders.js'
+
+type Options = Partial<ReleaseChoices> & Situation
+
+const release = (versions: Version[], sources: Source[], options: Options = {}) =>
+  draftRelease(sources, { ...terms, ...options }, createKnowledge(versions, options))
+
+const moduleSource = (module = classModule(), from?: number): Source => ({
+  entry: module.source,
+  from,
+  readModule: async () => module
+})
+
+/** A folder that changes these settings, and inherits all others. */
+const folderSource = (settings?: Partial<Program>, more?: Partial<BuiltProgram>): Source => ({
+  entry: './shop',
+  readProgram: async earlier => ({
+    program: createProgram('new', { ...earlier, ...settings }),
+    bundles: [],
+    hints: [],
+    ...more
+  })
+})
+
+const stepsSource = (...names: string[]) => folderSource({ migrations: 'steps' }, { steps: stepFiles(...names) })
+const toAll = { channel: ['all'] }
+const image = { digest: `sha256:${'0'.repeat(64)}` }
+
+describe('a repair', () => {
+  it('supersedes a failed patch, for the peers of both versions', async () => {
+    const draft = await release([first, patch], [moduleSource()], { peers: [failedAt(2), peerAt(2)] })
+    expect(listUpgrades(draft)).toEqual(['2 new.mjs', '1 new.mjs'])
+    expect(listHints(draft)).toEqual(['Version 2 failed at peer …ada: it crashed. This release supersedes it.'])
+  })
+
+  it('is required if the release would wait behind a failed version', async () => {
+    await expect(
+      release([first, patch], [moduleSource()], { peers: [failedAt(2)], supersedes: 'none' })
+    ).rejects.toMatchObject(asking('would wait behind it', '--supersedes 2'))
+  })
+
+  it('asks before it leaves out the transform of the bad version', async () => {
+    const repair = (options?: Options, from?: number) =>
+      release([first, transform], [moduleSource(classModule(), from)], { halted: [2], ...options })
+    await expect(repair()).rejects.toMatchObject(
+      asking('Version 2 converts the data, but this release would leave that out', '--from 1=<module>')
+    )
+    expect(listUpgrades(await repair({ reads: [1] }))).toEqual(['1 new.mjs'])
+    expect(listUpgrades(await repair({}, 1))).toEqual(['1 new.mjs'])
+  })
+
+  it('can have a second module for the peers that lack the new contract', async () => {
+    const sources = [
+      moduleSource(classModule('new', { contract: contractWith('b') })),
+      moduleSource(upgradeModule('a', 'b'), 1)
+    ]
+    const draft = await release([first, direct('b')], sources, { supersedes: 2 })
+    expect(listUpgrades(draft)).toEqual(['2 new.mjs', '1 a-to-b.mjs'])
+    expect(draft.descriptor.classes).toMatchObject([
+      { compatible: true, transform: 'none' },
+      { compatible: false, transform: 'whole' }
+    ])
+  })
+
+  it('cannot give a transform to a further version with --reads', async () => {
+    const repair = (version: number) =>
+      release([first, transform], [moduleSource(upgradeModule('a', 'a'))], { supersedes: 2, reads: [version] })
+    await expect(repair(2)).rejects.toThrow(
+      'a-to-a.ts has a transform, and --reads does not say whether it runs on the data of version 2'
+    )
+    expect(listUpgrades(await repair(1))).toEqual(['1 a-to-a.mjs'])
+  })
+
+  it('asks all its questions at once, and the offered options answer them', async () => {
+    const repair = (options?: Options) =>
+      release([folder, withSteps('1-a')], [stepsSource('2-a')], { supersedes: 2, peers: [peerAt(2)], ...options })
+    await expect(repair()).rejects.toMatchObject(asking('read the data of version 2?', '--reads 2 --had 2-a=1-a'))
+    const draft = await repair({ reads: [2], had: { '2-a': '1-a' } })
+    expect(listUpgrades(draft)).toEqual(['2 v2.mjs', '1 v2.mjs'])
+    expect(draft.descriptor.steps).toMatchObject([{ had: { '2-a': '1-a' } }])
+  })
+
+  it('needs a step that the bad release had deleted, unless --from names its base', async () => {
+    const repair = (options: Options) =>
+      release([folder, withSteps('1-a'), { steps: { gone: ['1-a'] } }], [folderSource()], options)
+    expect((await repair({ supersedes: 2 })).descriptor.steps).toMatchObject([{ gone: ['1-a'] }])
+    expect((await repair({ from: [{ version: 1 }] })).descriptor.steps).toBeUndefined()
+  })
+})
+
+describe('a release with channels', () => {
+  it('gives each channel the steps of the other', async () => {
+    const versions = [folder, beta(1, withSteps('1-a')), stable(1, withSteps('2-b'))]
+    const { hints } = await release(versions, [stepsSource('1-a', '2-b', '10-c')], {
+      ...toAll,
+      peers: [peerAt(3), testerAt(2)]
+    })
+    expect(hints).toContain('At …ada, this release runs the steps 1-a, 10-c.')
+    expect(hints).toContain('At …ben, this release runs the steps 2-b, 10-c.')
+  })
+
+  it('asks once for the base of new channels, unless --from names it', async () => {
+    const start = (options?: Options) =>
+      release([first, patch], [moduleSource()], { channel: ['v1', 'v2'], peers: [peerAt(1)], ...options })
+    await expect(start()).rejects.toMatchObject({ questions: [{ answer: { from: [{ version: 2 }] } }] })
+    expect((await start({ from: [{ version: 1 }] })).descriptor.channels).toEqual({ v1: 1, v2: 1 })
+  })
+
+  it('lets the peers of another channel change over, unless --from leaves them', async () => {
+    const versions = [first, beta(1), { channels: { v1: 1 } }]
+    expect(listUpgrades(await release(versions, [moduleSource()], { from: [{ version: 2, entry: 'none' }] }))).toEqual([
+      '3 new.mjs',
+      '1 new.mjs'
+    ])
+  })
+
+  it('brings no transform to a beta', async () => {
+    await expect(release([first], [moduleSource(upgradeModule('a', 'a'))], { channel: ['beta'] })).rejects.toThrow(
+      'add stable to --channel'
+    )
+  })
+})
+
+describe('a folder', () => {
+  const running = (word: string): Version => ({ program: { run: [word] } })
+
+  it.each<[string, Version[], Options, string]>([
+    ['a halted version', [running('two')], { halted: [2] }, 'two'],
+    ['no reverted version', [running('two'), update()], { reverted: [2] }, 'one'],
+    ['no other channel', [beta(1, running('two'))], {}, 'one'],
+    ['the base of a new channel', [running('two')], { channel: ['beta'] }, 'two'],
+    ['an included version', [beta(1, running('two'))], { from: [{ version: 2 }] }, 'two'],
+    [
+      'the channel that has changed its settings',
+      [running('two'), beta(2, running('three')), stable(2)],
+      toAll,
+      'three'
+    ],
+    [
+      'the newer of two channels that have changed them',
+      [beta(1, running('two')), stable(1, running('three'))],
+      toAll,
+      'three'
+    ]
+  ])('inherits from %s', async (_, later, options, word) => {
+    const { descriptor } = await release([running('one'), ...later], [folderSource()], options)
+    expect(descriptor.classes[0]?.program).toEqual(createProgram('new', { run: [word] }))
+  })
+
+  it.each<[string, Version[], Options]>([
+    ['./shop is not a module, but the network has no program', [first], {}],
+    ['the network has several programs', [folder, { ...folder, newClass: 'Mail' }], {}],
+    [
+      './shop would get the contract of version 2, but version 1 has another one',
+      [folder, { contract: 'b' }],
+      { halted: [2] }
+    ]
+  ])('is refused: %s', async (message, versions, options) => {
+    await expect(release(versions, [folderSource()], options)).rejects.toThrow(message)
+  })
+
+  it('can repair a new contract beside a module for the old one', async () => {
+    const upgrade = { ...programModule(), ...upgradeModule('a', 'b', { state: 'directory', transform: 'none' }) }
+    const draft = await release([folder, { contract: 'b' }], [folderSource(), moduleSource(upgrade, 1)], {
+      halted: [2]
+    })
+    expect(listUpgrades(draft)).toEqual(['2 v2.mjs', '1 a-to-b.mjs'])
+  })
+
+  it('is read once for all rounds of questions', async () => {
+    const readProgram = vi.fn(async () => ({
+      ...programModule().builtProgram!,
+      steps: stepFiles('1-a'),
+      shipped: ['1-a']
+    }))
+    await expect(release([folder], [{ entry: './shop', readProgram }])).rejects.toMatchObject(
+      asking('Has all data had them?', '--had 1-a=1')
+    )
+    expect(readProgram).toHaveBeenCalledOnce()
+  })
+})
+
+describe('a volume', () => {
+  const volumes = (...names: string[]) => ({
+    volumes: Object.fromEntries(names.map(name => [name, { kind: 'folder' } as const]))
+  })
+
+  it('that may be renamed raises one question for all source versions', async () => {
+    const text =
+      'This release drops the volume a, b, and adds c, d. Are these different, so that the new volume starts EMPTY? If it is the same volume, keep its old name.'
+    await expect(
+      release([{ program: volumes('a', 'b') }, folder], [folderSource(volumes('c', 'd'))], {
+        supersedes: 2,
+        reads: [2]
+      })
+    ).rejects.toMatchObject({
+      questions: [{ text, answer: { had: { c: 'none', d: 'none' } } }]
+    })
+  })
+
+  it('of a compose file can get its old name there', async () => {
+    const mounting = (volume: string) => ({
+      ...volumes('a'),
+      name: 'web',
+      image: { ...image, mounts: { '/srv': { volume } } }
+    })
+    await expect(release([{ program: mounting('a') }], [folderSource(mounting('data'))])).rejects.toMatchObject({
+      questions: [{ text: containing('with `name: a` in the compose file'), answer: { had: { data: 'none' } } }]
+    })
+  })
+
+  it.each<[string, string[], Options, string[]]>([
+    ['added', ['a', 'b'], {}, ['start EMPTY']],
+    ['dropped', [], {}, ['no longer sees']],
+    ['replaced with --had b=none', ['b'], { had: { b: 'none' } }, ['no longer sees', 'start EMPTY']]
+  ])('that is %s only causes a warning', async (_, names, options, warnings) => {
+    expect(listHints(await release([{ program: volumes('a') }], [folderSource(volumes(...names))], options))).toEqual(
+      warnings.map(containing)
+    )
+  })
+})
+
+describe('the plan', () => {
+  const resumed = failedAt(2, { isExcused: true })
+
+  it.each<[string, Version, Situation['peers'] & {}, string[]]>([
+    [
+      'names the peers that cannot skip a resumed version',
+      transform,
+      [resumed, resumed, peerAt(1), inBeta(resumed)],
+      ['Version 2 has not passed at 2 peers (…ada, …ben), and this release waits behind it there']
+    ],
+    [
+      'names a peer at which a resumed version is inconclusive',
+      patch,
+      [failedAt(2, { phase: 'waiting', doubt: 'slow', isExcused: true }), peerAt(2)],
+      ['add --supersedes 2']
+    ],
+    ['names no peer that can skip a resumed version', patch, [resumed, peerAt(2)], []]
+  ])('%s', async (_, second, peers, hints) => {
+    expect(listHints(await release([first, second], [moduleSource()], { peers }))).toEqual(hints.map(containing))
+  })
+
+  it.each<[Partial<Program>, Partial<Program>, string]>([
+    [{}, { run: ['shop', '-v'] }, '`run` changes from ["shop"] to ["shop","-v"].'],
+    [{ env: { A: '1', B: '2' } }, { env: { B: '2' } }, '`env.A` changes from "1" to the default.'],
+    [{ image }, { image: { ...image, uid: 7 } }, '`image.uid` changes from the default to 7.'],
+    [{}, { processes: { cron: { run: ['cron'] } } }, '`processes.cron.run` changes from the default to ["cron"].'],
+    [
+      {},
+      { settled: '/b' },
+      '`settled` changes from the default to "/b". This upgrade does not wait, because a peer asks the version that it runs.'
+    ],
+    [
+      { settled: '/a' },
+      { settled: '/b' },
+      '`settled` changes from "/a" to "/b". This upgrade uses the old check, because a peer asks the version that it runs.'
+    ]
+  ])('lists a setting that differs from the live peers of the channel: $2', async (program, settings, words) => {
+    const peers = [peerAt(1), peerAt(1), silent(peerAt(1)), testerAt(1)]
+    expect(listHints(await release([{ program }], [folderSource(settings)], { peers }))).toEqual([
+      `At 2 live peers with version 1, ${words}`
+    ])
+  })
+
+  it('lists an inherited setting for the peers that lack it', async () => {
+    expect(
+      listHints(await release([folder, { durability: 'disk' }], [folderSource()], { peers: [peerAt(2), peerAt(1)] }))
+    ).toEqual(['At 1 live peer with version 1, `durability` changes from "os" to "disk".'])
+  })
+})

@@ -1,0 +1,329 @@
+import type { ModuleFacts, ProgramFiles } from '@instar/bundler'
+import { builtRuntime, InstarError, routelessBundleId } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import { draftUpgrade, twinHints, type UpgradeInit } from '../../src/draft/draft-upgrade.js'
+import { placeAfter } from '../../src/draft/place-on-path.js'
+import type { ModuleFrom } from '../../src/draft/superseding.js'
+import {
+  beta,
+  classModule,
+  containing,
+  contractWith,
+  createKnowledge,
+  createLog,
+  direct,
+  first,
+  folder,
+  inBeta,
+  listHints,
+  listUpgrades,
+  migrate,
+  patch,
+  peerAt,
+  programModule,
+  shopAndMail,
+  silent,
+  stable,
+  stepFiles,
+  terms,
+  transform,
+  twin,
+  update,
+  upgradeModule,
+  withSteps,
+  type Situation,
+  type Version
+} from '../builders.js'
+
+type Options = Partial<UpgradeInit> & Situation & { bases?: Record<string, number> }
+
+function draft(versions: Version[], modules: ModuleFrom[] = [classModule()], options: Options = {}) {
+  const knowledge = createKnowledge(versions, options)
+  const place = placeAfter(knowledge.log, options.bases ?? { stable: versions.length })
+  return draftUpgrade({ ...terms, ...knowledge, modules, place, ...options })
+}
+
+const draftClass = async (...args: Parameters<typeof draft>) => (await draft(...args)).descriptor.classes[0]!
+const repair = { bases: { stable: 1 } }
+const mail = classModule('mail', { newClass: 'Mail' })
+
+describe('the descriptor', () => {
+  it('follows the newest version, with the code and the terms of the author', async () => {
+    const { descriptor, log, programFiles } = await draft([first], undefined, { notes: 'Faster' })
+    const { chainId, descriptor: genesis } = log[0]!
+    expect(descriptor).toEqual({
+      format: 1,
+      network: genesis.network,
+      version: 2,
+      previous: chainId,
+      title: 'Next',
+      notes: 'Faster',
+      createdAt: '2030-01-01T00:00:00.000Z',
+      runtime: builtRuntime,
+      supersedes: [],
+      classes: [
+        {
+          ...classModule().built,
+          oldClass: 'Shop',
+          newClass: 'Shop',
+          contract: genesis.classes[0]!.contract,
+          compatible: true,
+          transform: 'none',
+          state: 'managed',
+          durability: 'os',
+          back: 'exact',
+          schedule: { strategy: { type: 'eager' }, deadline: '2030-01-01T00:00:01.000Z', deadlineSpreadMs: 2000 },
+          probationMs: 3000,
+          stableMs: 4000,
+          retirement: { quietMs: 5000 }
+        }
+      ]
+    })
+    expect([log[1]?.descriptor, programFiles]).toEqual([descriptor, []])
+  })
+
+  it('has the optional terms, and the configuration that the class needs', async () => {
+    const health = { probe: { method: 'a' } }
+    const options: Options = { beforeLast: 'approval', retireBy: 9000, needs: { diskBytes: 7 }, back: 'none', health }
+    expect(await draftClass([first], [classModule('new', { config: ['KEY'] })], options)).toMatchObject({
+      schedule: { beforeLast: 'approval' },
+      retirement: { notAfter: '2030-01-01T00:00:09.000Z' },
+      needs: { diskBytes: 7, config: ['KEY'] },
+      back: 'none',
+      health
+    })
+  })
+
+  it('makes a trial last for the soak time of the schedule', async () => {
+    const strategy = {
+      type: 'canary',
+      stages: [{ percent: 10 }],
+      soakMs: 9000
+    } satisfies UpgradeInit['schedule']['strategy']
+    expect((await draftClass([first], undefined, { schedule: { ...terms.schedule, strategy } })).stableMs).toBe(9000)
+  })
+
+  it.each<[Options, string]>([
+    [{}, 'disk'],
+    [{ durability: 'os' }, 'os'],
+    [{ base: 1 }, 'os']
+  ])('after a change from os to disk, has with %j the durability %s', async (options, durability) => {
+    expect(await draftClass([first, { durability: 'disk' }], undefined, options)).toMatchObject({ durability })
+  })
+
+  it('can add a class that calls a contract of the same release', async () => {
+    const caller = classModule('mail', { newClass: 'Mail', calls: [{ contract: contractWith('b') }] })
+    const { descriptor } = await draft([first], [upgradeModule('a', 'b'), caller])
+    expect(descriptor.classes[1]).toMatchObject({
+      back: 'none',
+      durability: 'os',
+      calls: [{ className: 'Shop', version: 2 }]
+    })
+  })
+
+  it('comes with each bundle once, and with the hints of the code and the schedule', async () => {
+    const files = { bundle: 'files' } as ProgramFiles
+    const { builtProgram, ...code } = programModule()
+    const module = { ...code, hints: ['Large.'], builtProgram: { ...builtProgram!, bundles: [files] } }
+    const schedule = { ...terms.schedule, bundles: [classModule('nights').built], hints: ['Slow.'] }
+    expect(await draft([folder, folder], [module, { ...module, from: 2 }], { ...repair, schedule })).toMatchObject({
+      bundles: [module.built, ...schedule.bundles],
+      programFiles: [files],
+      hints: ['Large.', containing('as in version 2'), containing('as in version 1'), 'Slow.']
+    })
+  })
+})
+
+describe('a module', () => {
+  const lookalike = { ...direct('a'), compatible: false, code: 'a-to-a' }
+  const again = upgradeModule('a', 'a', { compatible: false, past: 'direct' })
+
+  it.each<[string, Version[], ModuleFrom[], Options]>([
+    ['A changed contract needs an upgrade (defineUpgrade).', [first, direct('b')], [classModule()], {}],
+    [
+      'or add it with --from 1=<module>',
+      [first, direct('b')],
+      [classModule('new', { contract: contractWith('b') })],
+      repair
+    ],
+    [
+      'b-to-c.ts does not start from the contract of version 1: it has the new method b',
+      [first],
+      [upgradeModule('b', 'c')],
+      {}
+    ],
+    [
+      'a-to-b.ts must lead to the same contract as new.ts',
+      [first, patch],
+      [classModule(), { ...upgradeModule('a', 'b'), from: 2 }],
+      repair
+    ],
+    ['the newest version of the network has only Mail', [{ newClass: 'Mail' }], [upgradeModule('a', 'b')], {}],
+    ['version 1 has only Mail', [{ newClass: 'Mail' }, patch], [upgradeModule('a', 'b')], repair],
+    ['v1.ts is the code of version 1', [first, transform], [classModule('v1')], {}],
+    ['would convert the state a second time', [first, lookalike], [again], {}],
+    ['Keep the contract, or add stable to --channel', [first], [upgradeModule('a', 'b')], { bases: { beta: 1 } }],
+    ['new.ts needs an upgrade between a class and a program', [{ program: { replicated: true } }], [classModule()], {}],
+    [
+      'is a replicated program, but the new one does not say so',
+      [{ program: { replicated: true } }],
+      [programModule()],
+      {}
+    ],
+    [
+      'which is retired',
+      [first, direct('b')],
+      [classModule('mail', { newClass: 'Mail', calls: [{ contract: contractWith('a') }] })],
+      { peers: [peerAt(2, { served: [2, 2] })] }
+    ]
+  ])('is refused: %s', async (message, versions, modules, options) => {
+    await expect(draft(versions, modules, options)).rejects.toThrow(message)
+  })
+
+  it.each<[string, Version[], ModuleFrom, Options]>([
+    ['old code with --reads', [first, transform], classModule('v1'), { reads: [2] }],
+    ['a further upgrade with --from', [first, lookalike], { ...again, from: 2 }, {}],
+    ['an upgrade from another contract with --from', [first, patch], { ...upgradeModule('b', 'c'), from: 2 }, {}],
+    [
+      'a program that says that it has left its cluster',
+      [folder, { program: { replicated: true } }],
+      programModule('new', { replicated: false }),
+      {}
+    ]
+  ])('can be %s', async (_, versions, module, options) => {
+    expect(listUpgrades(await draft(versions, [module], options))).toEqual([`2 ${module.built.entry}`])
+  })
+
+  it('becomes a patch where peers already have its new contract', async () => {
+    const drafted = await draft([first, direct('b')], [upgradeModule('a', 'b', { past: 'direct' })])
+    expect(drafted.descriptor.classes).toMatchObject([
+      { compatible: true, transform: 'none', simulations: [{ version: 2 }] }
+    ])
+    expect(listHints(drafted)).toEqual([containing('Version 2 already has the contract to which a-to-b.ts leads')])
+  })
+
+  it('needs the published code only if it is a patch', async () => {
+    const published = { at: () => Promise.reject(new InstarError('BundleUnavailable', 'No code.')) }
+    expect(await draftClass([first], [upgradeModule('a', 'b')], { published })).toMatchObject(transform)
+    await expect(draft([first], undefined, { published })).rejects.toThrow('No code.')
+  })
+
+  const routeless = { ...folder, newClass: 'Program', bundle: routelessBundleId }
+  it.each<[string, Version[], Partial<ModuleFacts>, [string | undefined, boolean]]>([
+    ['names the class of a program that began as a folder', [routeless], {}, ['Program', true]],
+    [
+      'can upgrade such a program beside another class',
+      [routeless, { newClass: 'Mail' }],
+      { kind: 'upgrade', oldClass: 'Program' },
+      ['Program', false]
+    ],
+    ['adds a class if such a program is not the only class', [routeless, { newClass: 'Mail' }], {}, [undefined, false]],
+    ['adds a class beside a program that has a module', [{ ...folder, newClass: 'Mail' }], {}, [undefined, false]]
+  ])('%s', async (_, versions, facts, expected) => {
+    const module = classModule('new', { state: 'directory', program: {} as never, ...facts })
+    const { oldClass, compatible } = await draftClass(versions, [{ ...programModule(), ...module }])
+    expect([oldClass, compatible]).toEqual(expected)
+  })
+})
+
+describe('a source version in another channel', () => {
+  const versions = [shopAndMail, beta(1, { newClass: 'Mail' })]
+  const [shop, message] = [classModule(), 'The versions 1 and 2 differ in a class for which this release has no module']
+
+  it('needs a module for each class that differs', async () => {
+    await expect(draft(versions, [shop], { bases: { stable: 1, beta: 2 } })).rejects.toThrow(message)
+    await expect(draft(versions, [shop, { ...shop, from: 2 }], repair)).rejects.toThrow(message)
+    expect(listUpgrades(await draft(versions, [shop, mail, { ...shop, from: 2 }], repair))).toEqual([
+      '2 new.mjs',
+      '2 mail.mjs',
+      '1 new.mjs',
+      '1 mail.mjs'
+    ])
+  })
+
+  it('is dropped instead if the author has not asked for it', async () => {
+    expect(listUpgrades(await draft(versions, [shop, { ...shop, from: 2, isImplied: true }], repair))).toEqual([
+      '1 new.mjs'
+    ])
+  })
+})
+
+describe('the steps of a program', () => {
+  const module = programModule('new', { migrations: 'steps' }, stepFiles('1-a'))
+
+  it.each([
+    ['an existing program', folder],
+    ['a new program', { newClass: 'Mail' }]
+  ])('are stated for %s, which then needs Instar 0.4.0', async (_, genesis) => {
+    expect((await draft([genesis], [module])).descriptor).toMatchObject({
+      runtime: '>=0.4.0',
+      steps: [{ className: 'Shop', files: stepFiles('1-a'), gone: [], accepted: [], had: {} }]
+    })
+  })
+
+  it('name a --migrate only if a source version lacks it', async () => {
+    expect((await draft([folder, migrate], [programModule()])).descriptor.steps).toBeUndefined()
+    const modules = [programModule(), { ...programModule(), from: 2 }]
+    const { descriptor } = await draft([folder, beta(1), stable(1, migrate)], modules, {
+      bases: { stable: 3, beta: 2 }
+    })
+    expect(descriptor.steps).toMatchObject([{ gone: ['version 3'] }])
+  })
+
+  it('must be the same in all its folders', async () => {
+    await expect(draft([folder, folder], [module, { ...programModule('other'), from: 2 }], repair)).rejects.toThrow(
+      'The folders of Shop in this release have different steps'
+    )
+  })
+
+  it('rule out an exact rollback only where one of them runs', async () => {
+    await expect(draft([folder], [module], { back: 'exact' })).rejects.toThrow('peers would run the step 1-a')
+    expect((await draftClass([folder, withSteps('1-a')], [module], { back: 'exact' })).back).toBe('exact')
+    expect((await draftClass([folder], [module], { back: 'exact', reverts: true })).back).toBe('copy')
+    expect((await draftClass([{ classes: [folder, { newClass: 'Mail' }] }], [mail, module])).back).toBe('exact')
+  })
+})
+
+describe('the plan', () => {
+  it.each<[Version, string[]]>([
+    [patch, []],
+    [stable(1, transform), []],
+    [direct('b'), ['No live peer runs version 2, so the new code gets the state of version 1']],
+    [twin('b'), ['No live peer runs version 2', 'Version 2 is a twin. Peers that serve it']],
+    [update(), ['This also supersedes the update of Instar in version 2']]
+  ])('of a repair says what the superseded version takes with it (%#)', async (bad, hints) => {
+    expect(listHints(await draft([first, bad], undefined, repair))).toEqual(hints.map(containing))
+  })
+
+  const serving = peerAt(2, { served: [1, 2] })
+  it.each<[string, Situation, string[]]>([
+    [
+      'warns of a twin that a live peer serves',
+      { peers: [serving, peerAt(2)] },
+      ['Peers still serve version 1 of Shop with a twin']
+    ],
+    [
+      'warns of a twin that the local peer has yet to install',
+      { localVersion: 1 },
+      ['This transform retires that version']
+    ],
+    ['ignores the twins of silent peers and of other channels', { peers: [silent(serving), inBeta(serving)] }, []]
+  ])('of a transform %s', async (_, situation, hints) => {
+    expect((await draft([first, twin('b')], [upgradeModule('b', 'b')], situation)).hints).toEqual(hints.map(containing))
+  })
+
+  it('names the newest version that a transform retires', () => {
+    expect(twinHints(createLog(shopAndMail, twin('b'), twin('c'), transform), 1)).toEqual([
+      containing('version 2 of Shop')
+    ])
+  })
+
+  it.each<[string, Version[]]>([
+    ['a patch follows a twin', [twin('b'), patch]],
+    ['a transform follows a direct upgrade', [direct('b'), transform]],
+    ['an earlier transform has retired the twin', [twin('b'), transform, patch]],
+    ['a twin follows a twin', [twin('b'), twin('c')]]
+  ])('names no retired version if %s', (_, later) => {
+    expect(twinHints(createLog(first, ...later), 1)).toEqual([])
+  })
+})
