@@ -1,6 +1,6 @@
-export { assertCallsServed, callerWarnings, type ServingPeer } from './draft/affected-callers.js'
+export { assertCallsServed, callerWarnings } from './draft/affected-callers.js'
 export { assertNotBlocked } from './draft/channel-checks.js'
-export { assertStillSupported, type ClassChange } from './draft/class-change.js'
+export { assertStillSupported } from './draft/class-change.js'
 export { draftPromotion } from './draft/draft-promotion.js'
 export { draftRelease, type Source } from './draft/draft-release.js'
 export { channelsToRevert, draftRevert, revertData, revertTargetOf, type RevertData } from './draft/draft-revert.js'
@@ -18,7 +18,7 @@ export {
   type RepairOptions,
   type UpgradeTerms
 } from './draft/inputs.js'
-export { assertNotRepeated, contractHash, linkContracts, unknownContract } from './draft/link-contracts.js'
+export { contractHash, unknownContract } from './draft/link-contracts.js'
 export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-path.js'
 export { planPaths, type PathPlan } from './draft/place-on-path.js'
 export { OpenQuestions } from './draft/questions.js'

@@ -1,42 +1,6 @@
 import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
-import { rollbackModeOf, type ClassChange } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { askIfIrreversible } from '../../src/options/confirm.js'
-
-type Change = Pick<ClassChange, 'fields' | 'reverse'>
-
-const change = (transform: ClassUpgrade['transform'], loses?: string, compatible = false): Change => ({
-  fields: { oldClass: 'old', newClass: 'new', compatible, transform, state: 'managed' },
-  ...(loses !== undefined && { reverse: { loses } })
-})
-
-const patch = change('none', undefined, true)
-
-describe('rollbackModeOf', () => {
-  it.each([
-    [change('mapping'), undefined, { back: 'exact' }],
-    [change('mapping'), 'none', { back: 'none' }],
-    [change('whole', 'colours'), undefined, { back: 'transform', loses: 'colours' }],
-    [change('whole', 'colours'), 'copy', { back: 'copy' }],
-    [change('entries'), 'copy', { back: 'copy' }],
-    [change('none'), 'copy', { back: 'copy' }],
-    [change('none'), undefined, { back: 'copy' }],
-    [patch, undefined, { back: 'exact' }],
-    [patch, 'copy', { back: 'copy' }],
-    [patch, 'none', { back: 'none' }],
-    [change('whole'), undefined, { back: 'copy' }]
-  ] as const)('for %j with --back %s returns %j', (of, chosen, back) => {
-    expect(rollbackModeOf(of, chosen)).toEqual(back)
-  })
-
-  it.each([
-    [change('mapping'), 'copy', /it is a twin/],
-    [change('whole'), 'exact', /only a twin/],
-    [change('whole'), 'transform', /has no reverse transform/]
-  ] as const)('for %j refuses --back %s', (of, chosen, sentence) => {
-    expect(() => rollbackModeOf(of, chosen)).toThrow(sentence)
-  })
-})
 
 describe('publishing an upgrade without a rollback', () => {
   const upgrade = (back: ClassUpgrade['back'], oldClass?: string): Descriptor =>
