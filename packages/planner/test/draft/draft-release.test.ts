@@ -104,6 +104,12 @@ describe('a repair', () => {
     expect(listUpgrades(await repair(1))).toEqual(['1 a-to-a.mjs'])
   })
 
+  it('can be the old code, with a module that converts the state back', async () => {
+    const sources = [moduleSource(classModule('v1')), moduleSource(upgradeModule('a', 'a'), 2)]
+    const draft = await release([first, transform, transform], sources, { reverted: [2, 3], reads: [3] })
+    expect(listUpgrades(draft)).toEqual(['3 v1.mjs', '2 a-to-a.mjs', '1 v1.mjs'])
+  })
+
   it('asks all its questions at once, and the offered options answer them', async () => {
     const repair = (options?: Options) =>
       release([folder, withSteps('1-a')], [stepsSource('2-a')], { supersedes: 2, peers: [peerAt(2)], ...options })
@@ -294,6 +300,14 @@ describe('the plan', () => {
     expect(listHints(await release([{ program }], [folderSource(settings)], { peers }))).toEqual([
       `At 2 live peers with version 1, ${words}`
     ])
+  })
+
+  it('lists no setting of a program that the release leaves alone', async () => {
+    const peers = [peerAt(1, { class: 'Mail' })]
+    const versions = [{ classes: [folder, { ...folder, newClass: 'Mail' }] }]
+    expect(listHints(await release(versions, [moduleSource(programModule('new', { ready: '/' }))], { peers }))).toEqual(
+      []
+    )
   })
 
   it('lists an inherited setting for the peers that lack it', async () => {

@@ -108,6 +108,12 @@ describe('a revert', () => {
     })
   })
 
+  it('uses a reverse transform even if the old version is retired', async () => {
+    expect(await revert([first, reversible], { peers: [peerAt(2, { served: [2, 2] })] })).toMatchObject({
+      outcome: 'publish'
+    })
+  })
+
   it('is only for the channel of the bad release', async () => {
     expect((await draft([first, beta(1)], { channel: 'beta', peers: [testerAt(2)] })).descriptor.channels).toEqual({
       beta: 1

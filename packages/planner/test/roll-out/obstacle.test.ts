@@ -35,6 +35,10 @@ it('waits for the live peers that have not committed a version, or at which it h
   expect(pendingPeersOf(createLog(first, patch), status, 2).map(each => each.peer)).toEqual(['ada', 'ben'])
 })
 
+it('does not wait for the peers of another channel', () => {
+  expect(pendingPeersOf(createLog(first, beta(1)), createStatus({ peers: [peerAt(1)] }), 2)).toEqual([])
+})
+
 describe('a roll-out', () => {
   it.each<[string, ...Parameters<typeof find>]>([
     ['peers wait for their turn', [patch], [waiting(), onTrial(2)]],
@@ -156,7 +160,7 @@ it.each<[string, Version[], NeighbourStatus, string, number]>([
   ['a resumed version', [patch], failedAt(2, { isExcused: true }), 'which lets the peer skip version 2', 0],
   [
     'a trial from its former channel',
-    [beta(1), stable(1, { includes: [2] })],
+    [beta(1), beta(1, { supersedes: [2] }), stable(1, { includes: [2] })],
     onTrial(2, { hasFailed: true }),
     '--supersedes 2 --reads 2',
     0

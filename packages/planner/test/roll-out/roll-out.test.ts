@@ -11,6 +11,7 @@ import {
 } from '../../src/roll-out/roll-out.js'
 import {
   beta,
+  createKnowledge,
   createLog,
   createStatus,
   failedAt,
@@ -118,7 +119,6 @@ describe('a version', () => {
 
   it.each<[string, Situation, number[]]>([
     ['stays bad when the failed peer goes silent', { peers: [silent(failedAt(2))] }, [2]],
-    ['is not bad for a failure in another channel', { peers: [inBeta(failedAt(2))] }, []],
     ['is not bad for failed calls after the commit', { peers: [crashing(3, { failsCalls: true })] }, []],
     ['is bad if it crashes as the newest release', { peers: [crashing(3)] }, [3]],
     ['is bad if it crashes while a live peer waits for it', { peers: [crashing(2), peerAt(1)] }, [2]],
@@ -129,6 +129,12 @@ describe('a version', () => {
     ['is not bad for a visitor once any member is past it', { halted: [2], peers: [peerAt(1), peerAt(3)] }, []]
   ])('%s', (_, situation, bad) => {
     expect(findBad(situation).map(each => each.version)).toEqual(bad)
+  })
+
+  it('is bad only in the channel in which it has failed', () => {
+    const { log, status } = createKnowledge([first, patch, beta(2)], { peers: [inBeta(failedAt(2))] })
+    expect(badVersionsOf(log, status)).toEqual([])
+    expect(badVersionsOf(log, status, 'beta')).toMatchObject([{ version: 2 }])
   })
 
   it('is bad in a beta without members only if it is the newest', () => {
