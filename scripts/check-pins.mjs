@@ -16,7 +16,7 @@ const problems = []
 /** name → version → files that use it */
 const versions = new Map()
 
-for (const file of ['package.json', ...globSync('packages/*/package.json', { cwd: root })].sort()) {
+for (const file of ['package.json', ...globSync('{packages,scripts}/*/package.json', { cwd: root })].sort()) {
   const { dependencies, devDependencies, optionalDependencies, peerDependencies } = JSON.parse(read(file))
   const all = { ...dependencies, ...devDependencies, ...optionalDependencies }
   for (const [name, version] of Object.entries(all)) {
