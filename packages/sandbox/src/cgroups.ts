@@ -9,12 +9,8 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorCodeOf, messageOf } from '@instar/core'
-import type { ProgramLimits } from './limits.js'
+import { toCgroupFiles, type Controller, type ProgramLimits } from './limits.js'
 import { findProcess, readProc } from './process-table.js'
-
-type Controller = 'memory' | 'cpu'
-
-const cpuPeriodMicroseconds = 100_000
 
 export class Cgroups {
   /** For each configured limit that could not be enforced, the reason why. */
@@ -77,14 +73,8 @@ export class Cgroups {
   }
 
   #setLimit(folder: string, controller: Controller): void {
-    const { memoryMiB = 0, cpus = 0 } = this.#limits
-    const set = (name: string, value: number | string): void => writeFileSync(join(folder, name), String(value))
-    if (controller === 'cpu')
-      return set('cpu.max', `${Math.round(cpus * cpuPeriodMicroseconds)} ${cpuPeriodMicroseconds}`)
-    set('memory.max', memoryMiB * 2 ** 20)
-    // If memory runs out, kill the whole cgroup, so that a program never continues with some workers missing.
-    set('memory.oom.group', 1)
-    if (existsSync(join(folder, 'memory.swap.max'))) set('memory.swap.max', 0)
+    const files = toCgroupFiles(this.#limits, existsSync(join(folder, 'memory.swap.max')))[controller]
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
   }
 
   #attempt(controller: Controller, work: () => void): void {

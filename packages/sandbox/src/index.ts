@@ -7,23 +7,22 @@ export {
   currentUser,
   enterUserNamespace,
   findIdMaps,
-  type IdMap,
-  idMapLines,
-  idMax,
   isSubordinateId,
   missingPackages,
-  preparedNamespace,
-  type User
+  preparedNamespace
 } from './user-namespace.js'
+export { type IdMap, idMapLines, idMax, type User } from './id-maps.js'
 export { type Command, Launcher } from './launcher.js'
 export { limitsSchema, type ProgramLimits } from './limits.js'
-export type { Namespaces, RootLayers } from './namespaces.js'
-export type { DirectPort } from './pasta.js'
+export type { RootLayers } from './holder-arguments.js'
+export type { Namespaces } from './namespaces.js'
+export type { DirectPort } from './pasta-arguments.js'
 export { describeProcessExit, type ProcessExit } from './process-exit.js'
 export { descendantsOf, killHostAndHelpers, readProc, statFields } from './process-table.js'
 export { createRedaction, type Redact } from './redaction.js'
 export { RunningCommand } from './running-command.js'
-export { findSandbox, type FoundSandbox, type Reach, type Sandbox, sandboxSchema, startService } from './sandbox.js'
-export { allPathsOf } from './sandbox-view.js'
+export { findSandbox, type FoundSandbox, sandboxSchema, startService } from './sandbox.js'
+export { allPathsOf } from './machine.js'
+export type { Reach, Sandbox } from './service-command.js'
 export { assertSpawned, type ServiceProcess } from './service-process.js'
 export { resizeTerminal, withoutErrorMarks, type TerminalSize } from './terminal.js'

@@ -19,36 +19,11 @@ import { promisify } from 'node:util'
 import { removeDirectory } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable, systemPath } from './executables.js'
-import { ownAddress, Pasta, type DirectPort } from './pasta.js'
-import { openWithoutLinks } from './sandbox-view.js'
+import { toEnterOptions, toHolderLaunch, type NamespacesInit } from './holder-arguments.js'
+import { openWithoutLinks } from './machine.js'
+import { Pasta } from './pasta.js'
+import { ownAddress } from './pasta-arguments.js'
 import { assertSpawned, type ServiceProcess } from './service-process.js'
-
-/** The files of an image, and the place for all changes to them. */
-export interface RootLayers {
-  /** The image's files, which stay unchanged. */
-  readonly image: string
-  /** For a container: a layer over the image, with copies of the files that do not belong to root. */
-  readonly owned?: string | undefined
-  /** A folder that no service can reach. The changes lie in its subfolder `data`. */
-  readonly directory: string
-  /** Set if `image` is data of the service, which could replace it by a link. */
-  readonly isOfData?: boolean
-}
-
-export interface NamespacesInit {
-  /** The words that start bubblewrap. */
-  readonly bubblewrap: readonly string[]
-  /** For containers: the words that enter their user namespace. */
-  readonly users?: readonly string[] | undefined
-  /** An existing folder without links, which no command needs. In the namespaces, a folder in memory covers it. */
-  readonly folder: string
-  /** The roots by their names. No other namespaces may have one of these directories. */
-  readonly roots: ReadonlyMap<string, RootLayers>
-  /** Whether the changes to the roots need not survive a power cut. */
-  readonly isVolatile: boolean
-  /** With this list, the network has a way out, and these ports lead in. */
-  readonly ports?: readonly DirectPort[] | undefined
-}
 
 /** The files in /etc that describe the network. */
 export const networkFiles = ['hosts', 'resolv.conf'] as const
@@ -138,10 +113,9 @@ export class Namespaces {
   /** The words before a command that make it enter. For an ordinary user, the command then has the id and the capabilities of root. */
   prefix(network: Namespaces | 'machine' = this): string[] {
     if (this.#closing !== undefined) throw new Error('its network is closed')
-    const net = network === 'machine' ? [] : [`--net=/proc/${network.#pid}/ns/net`]
-    const user = process.getuid?.() === 0 && !this.#init.users ? [] : ['--user', '--preserve-credentials']
+    const networkPid = network === 'machine' ? undefined : network.#pid
     const nsenter = findExecutable('nsenter', systemPath()) ?? 'nsenter'
-    return [nsenter, `--target=${this.#pid}`, ...user, ...net, '--mount', '--']
+    return [nsenter, ...toEnterOptions(this.#init, this.#pid, networkPid, process.getuid?.() === 0)]
   }
 
   /** Connects other networks by a bridge in this one. They all end together. @param others by their addresses in a block of 32 */
@@ -284,22 +258,12 @@ export class Namespaces {
   }
 }
 
-function startHolder({ bubblewrap, users, folder, roots, isVolatile }: NamespacesInit): ChildProcess {
-  const [file = '', ...words] = [...(users ?? []), ...bubblewrap]
-  // Root needs no user namespace, and its programs may use the files of other users.
-  const user = process.getuid?.() === 0 || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
-  const [top, opened] = [join(folder, 'roots'), new Array<number>()]
+function startHolder(init: NamespacesInit): ChildProcess {
+  const { argv, mounted } = toHolderLaunch(init, [process.execPath, '-e', holderScript], process.getuid?.() === 0)
+  const [file = '', ...args] = argv
+  const opened: number[] = []
   try {
-    const mounts = [...roots].flatMap(([name, { image, owned, directory, isOfData }]) => [
-      ...(owned === undefined ? [] : ['--ro-bind', owned, join(top, name, 'owned')]),
-      ...(isOfData ? ['--ro-bind-fd', `${3 + opened.push(openWithoutLinks(image))}`] : ['--ro-bind', image]),
-      ...[join(top, name, 'image'), '--bind', directory, join(top, name, 'own'), '--dir', join(top, name, 'root')]
-    ])
-    const options = `userxattr,index=off,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
-    const args = [
-      ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
-      ...['--', process.execPath, '-e', holderScript, top, options, ...roots.keys()]
-    ]
+    for (const path of mounted) opened.push(openWithoutLinks(path))
     const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...opened, ...hideDescriptors(4 + opened.length)] as const
     return assertSpawned(
       spawn(file, args, { cwd: '/', env: { PATH: systemPath() }, stdio: [...stdio], detached: true })

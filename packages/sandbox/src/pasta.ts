@@ -1,7 +1,4 @@
 // Pasta connects a private network to the machine's network. It needs no privileges, because it turns packets into ordinary sockets.
-//
-// By default, pasta copies the machine's addresses and routes, and fails if there are none. Here it gets fixed ones instead. So it starts on
-// a machine without a network, and its sockets take whichever route exists later.
 
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -9,27 +6,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable } from './executables.js'
+import { toPastaOptions, type DirectPort } from './pasta-arguments.js'
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
-/** A port of the machine that leads to a port inside. The program sees the address of each caller. */
-export interface DirectPort {
-  readonly protocol: 'tcp' | 'udp'
-  /** An IPv4 address of the machine. */
-  readonly host: string
-  readonly port: number
-  readonly inner: number
-}
-
-/** The address of a program in its private network. */
-export const ownAddress = '10.0.2.100'
-
-const addresses = [
-  ...['--config-net', '--ipv4-only', '--interface', 'lo', '--ns-ifname', 'eth0', '--mac-addr', '02:00:00:00:00:01'],
-  ...['--address', ownAddress, '--netmask', '24', '--gateway', '10.0.2.2', '--no-dhcp']
-]
-/** Without these options, pasta would open the machine's loopback to the program. */
-const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
 /** Pasta would outlive a crashed peer, and keep the ports. So the end of the shell's input kills its process group. */
 const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < "$0"'
 const restartMs = 1000
@@ -50,25 +30,8 @@ export class Pasta {
 
   /** Starts pasta for the network of a process, and waits until the way out exists. @throws with advice for the operator */
   static async start(pid: number, ports: readonly DirectPort[]): Promise<Pasta> {
-    const forwards = (['tcp', 'udp'] as const).flatMap(protocol => {
-      const own = ports.filter(each => each.protocol === protocol)
-      const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
-      return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
-    })
-    // As root, pasta would become the user 65534, which cannot enter the network. It may not even look at the holder, so
-    // it gets the namespace as its input.
-    const target =
-      process.getuid?.() === 0 ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
-    const pasta = new Pasta([
-      `/proc/${pid}/ns/net`,
-      findPasta(),
-      '--foreground',
-      '--quiet',
-      ...addresses,
-      ...closed,
-      ...forwards,
-      ...target
-    ])
+    const options = toPastaOptions(pid, ports, process.getuid?.() === 0)
+    const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), ...options])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
       if (pasta.#child === undefined || performance.now() > lateAt) {

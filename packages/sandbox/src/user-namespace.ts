@@ -10,26 +10,12 @@ import { promisify } from 'node:util'
 import { messageOf } from '@instar/core'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import { findExecutable, systemPath } from './executables.js'
+import { idMapLines, idMax, toIdMaps, toUsermodCommand, type IdMap, type IdTexts, type User } from './id-maps.js'
 import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
-/** A user of the machine. */
-export interface User {
-  readonly username: string
-  readonly uid: number
-  readonly gid: number
-}
-
-/** The machine's ids for one kind of id in a container: `own` stands for 0, and `first` for 1. */
-export interface IdMap {
-  readonly own: number
-  readonly first: number
-}
-
 /** A step of the systemd unit leaves the namespace here, because the unit's `NoNewPrivileges` stops `newuidmap`. */
 export const preparedNamespace = '/run/instar-users'
-/** The highest id in a container. */
-export const idMax = 65_535
 
 const packages = { bwrap: 'bubblewrap', crun: 'crun', ip: 'iproute2', pasta: 'passt', newuidmap: 'uidmap' }
 const env = { PATH: systemPath() }
@@ -41,18 +27,9 @@ export function missingPackages(): string[] {
   return missing.map(([, name]) => name)
 }
 
-/** Returns the maps for users and groups. Undefined if the user has too few subordinate ids. */
-export function findIdMaps({ username, uid, gid }: User): readonly [IdMap, IdMap] | undefined {
-  const [users, groups] = ['/etc/subuid', '/etc/subgid'].map(file =>
-    rangesIn(file).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= idMax)
-  )
-  return (
-    users &&
-    groups && [
-      { ...users, own: uid },
-      { ...groups, own: gid }
-    ]
-  )
+/** Returns a user's maps on this machine. Undefined if the user has too few subordinate ids. */
+export function findIdMaps(user: User): readonly [IdMap, IdMap] | undefined {
+  return toIdMaps(user, loadIdTexts())
 }
 
 /** Whether an owner of files is a user of this process's containers, other than their root. */
@@ -61,18 +38,9 @@ export function isSubordinateId(uid: number): boolean {
   return uid >= first && uid < first + idMax
 }
 
-/** Returns the lines of a map, in the form of `/proc/<pid>/uid_map`. */
-export function idMapLines({ own, first }: IdMap): string[] {
-  return [`0 ${own} 1`, `1 ${first} ${idMax}`]
-}
-
-/** Returns the command with which root gives unused subordinate ids to a user. */
+/** Returns the command with which root gives unused subordinate ids of this machine to a user. */
 export function addIdsCommand(username: string): string[] {
-  const first = Math.max(
-    100_000,
-    ...['/etc/subuid', '/etc/subgid'].flatMap(rangesIn).map(each => each.first + each.count)
-  )
-  return ['usermod', ...['uids', 'gids'].flatMap(kind => [`--add-sub${kind}`, `${first}-${first + idMax}`]), username]
+  return toUsermodCommand(username, loadIdTexts())
 }
 
 /** Returns the words that run a command as the root of the containers. The namespace lasts as long as this process. @throws with advice */
@@ -137,7 +105,7 @@ export function currentUser(): User {
   }
 }
 
-function rangesIn(file: string): Array<{ owner: string; first: number; count: number }> {
-  const lines = (existsSync(file) ? readFileSync(file, 'utf8') : '').matchAll(/^([^:\n]+):(\d+):(\d+)$/gm)
-  return Array.from(lines, ([, owner = '', first, count]) => ({ owner, first: Number(first), count: Number(count) }))
+function loadIdTexts(): IdTexts {
+  const load = (file: string): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
+  return [load('/etc/subuid'), load('/etc/subgid')]
 }

@@ -1,0 +1,50 @@
+// Maps the ids of a container to the subordinate ids of a user.
+
+/** A user of the machine. */
+export interface User {
+  readonly username: string
+  readonly uid: number
+  readonly gid: number
+}
+
+/** The machine's ids for one kind of id in a container: `own` stands for 0, and `first` for 1. */
+export interface IdMap {
+  readonly own: number
+  readonly first: number
+}
+
+/** The texts of /etc/subuid and /etc/subgid. */
+export type IdTexts = readonly [users: string, groups: string]
+
+/** The highest id in a container. */
+export const idMax = 65_535
+
+/** Returns the maps for users and groups. Undefined if the user has too few subordinate ids. */
+export function toIdMaps({ username, uid, gid }: User, texts: IdTexts): readonly [IdMap, IdMap] | undefined {
+  const [users, groups] = texts.map(text =>
+    rangesIn(text).find(({ owner, count }) => [username, `${uid}`].includes(owner) && count >= idMax)
+  )
+  return (
+    users &&
+    groups && [
+      { ...users, own: uid },
+      { ...groups, own: gid }
+    ]
+  )
+}
+
+/** Returns the lines of a map, in the form of `/proc/<pid>/uid_map`. */
+export function idMapLines({ own, first }: IdMap): string[] {
+  return [`0 ${own} 1`, `1 ${first} ${idMax}`]
+}
+
+/** Returns the command with which root gives unused subordinate ids to a user. */
+export function toUsermodCommand(username: string, texts: IdTexts): string[] {
+  const first = Math.max(100_000, ...texts.flatMap(rangesIn).map(each => each.first + each.count))
+  return ['usermod', ...['uids', 'gids'].flatMap(kind => [`--add-sub${kind}`, `${first}-${first + idMax}`]), username]
+}
+
+function rangesIn(text: string): Array<{ owner: string; first: number; count: number }> {
+  const lines = text.matchAll(/^([^:\n]+):(\d+):(\d+)$/gm)
+  return Array.from(lines, ([, owner = '', first, count]) => ({ owner, first: Number(first), count: Number(count) }))
+}

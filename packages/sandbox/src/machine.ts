@@ -1,0 +1,123 @@
+// Reads the facts of this machine on which a sandbox depends. The builders of arguments get them as a parameter.
+
+import { closeSync, existsSync, lstatSync, openSync, readdirSync, readlinkSync, realpathSync, statSync } from 'node:fs'
+import { userInfo } from 'node:os'
+import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
+import { errorCodeOf } from '@instar/core'
+import { isInside, realPathOf } from '@instar/disk'
+import { findExecutable, systemPath } from './executables.js'
+import { readProc } from './process-table.js'
+
+/** The machine on which the peer runs. Each function reads the current state, and changes nothing. */
+export const thisMachine = {
+  uid: () => process.getuid?.(),
+  gid: () => process.getgid?.(),
+  exists: (path: string) => existsSync(path),
+  isSocket: (path: string) => statSync(path).isSocket(),
+  realPath: (path: string) => realpathSync.native(path),
+  findCrun: () => realpathSync(findExecutable('crun', systemPath()) ?? '/usr/bin/crun'),
+  findBubblewrap,
+  maybeFind,
+  allPathsOf,
+  homesOfUser,
+  privatePaths,
+  resolverPaths,
+  socketPaths,
+  systemPaths
+}
+
+/** The facts of a machine. */
+export type Machine = Readonly<typeof thisMachine>
+
+const systemFolders = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/etc', '/sys']
+/** Some distributions keep their programs or TLS certificates here. */
+const furtherSystemFolders = ['/nix/store', '/gnu/store', '/var/lib/ca-certificates']
+
+/** Lists the system folders and the files of Node. Some of them may not exist. */
+function systemPaths(): string[] {
+  const prefix = dirname(dirname(process.execPath))
+  // A complete installation of Node has npm and shared libraries beside the program.
+  const node = existsSync(join(prefix, 'include/node')) ? [join(prefix, 'bin'), join(prefix, 'lib')] : []
+  return [...systemFolders, ...furtherSystemFolders, ...node, process.execPath]
+}
+
+/** Lists the target of `/etc/resolv.conf`, if that is a link. A resolver replaces its file below /run, so its folder is needed. */
+function resolverPaths(): string[] {
+  const file = '/etc/resolv.conf'
+  if (!existsSync(file) || !lstatSync(file).isSymbolicLink()) return []
+  const target = resolve('/etc', readlinkSync(file))
+  return [target, realpathSync(file)].map(path => (/^(\/var)?\/run\/.+\//.test(path) ? dirname(path) : path))
+}
+
+/** Lists the Unix sockets of the machine. They work without a network, and also on a read-only mount. */
+function socketPaths(): string[] {
+  return [...new Set(readProc('net/unix').match(/(?<= )\/.*/g))]
+}
+
+/** Finds the entries of a folder that not all users may read. Keys and passphrase files are always among them. */
+function privatePaths(folder: string, depth = 3): string[] {
+  try {
+    return readdirSync(folder, { withFileTypes: true }).flatMap(entry => {
+      const path = `${folder}/${entry.name}`
+      const found = entry.isSymbolicLink() ? undefined : lstatSync(path, { throwIfNoEntry: false })
+      if (found !== undefined && (found.mode & 0o004) === 0) return [path]
+      return depth > 1 && entry.isDirectory() ? privatePaths(path, depth - 1) : []
+    })
+  } catch {
+    // The service cannot list a folder that the peer cannot list.
+    return []
+  }
+}
+
+/** Lists the real path of a file or folder, and each further path that a bind mount gives it. */
+export function allPathsOf(path: string): string[] {
+  const real = realPathOf(resolve(path))
+  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
+  const lines = readProc('self/mountinfo', 'utf8').matchAll(/^\d+ \d+ (\S+) (\S+) (\S+)/gm)
+  const mounts = Array.from(lines, ([, disk, root = '', at = '']) => ({ disk, root: decode(root), at: decode(at) }))
+  const own = mounts.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, real))
+  const onDisk = own ? join(own.root, relative(own.at, real)) : real
+  const others = mounts.filter(each => each.disk === own?.disk && isInside(each.root, onDisk))
+  return [...new Set([real, ...others.map(each => join(each.at, relative(each.root, onDisk)))])]
+}
+
+function homesOfUser(): string[] {
+  const homes = [process.env['HOME'] ?? '']
+  try {
+    homes.push(userInfo().homedir)
+  } catch {
+    // In a container, the user may have no entry in /etc/passwd.
+  }
+  // Some system users have a folder of programs as their home.
+  return homes.filter(path => isAbsolute(path) && !/^(\/usr)?\/(s?bin)?$/.test(path))
+}
+
+/** Returns no words if bubblewrap is not installed. */
+function findBubblewrap(): string[] {
+  const [bwrap, setpriv] = [findExecutable('bwrap'), findExecutable('setpriv')]
+  if (bwrap === undefined) return []
+  // Bubblewrap refuses to run with a capability. The systemd unit gives one to a peer that has a port below 1024.
+  const hasCapability = /^CapAmb:\s+0*[1-9a-f]/m.test(readProc('self/status'))
+  return hasCapability && setpriv !== undefined ? [setpriv, '--inh-caps=-all', '--', bwrap] : [bwrap]
+}
+
+function maybeFind(path: string): Array<{ path: string; isFolder: boolean }> {
+  try {
+    return [{ path: realpathSync.native(path), isFolder: statSync(path).isDirectory() }]
+  } catch (thrown) {
+    // A path that the peer cannot reach needs no cover.
+    if (['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP'].includes(errorCodeOf(thrown))) return []
+    throw thrown
+  }
+}
+
+/** Linux's `O_PATH`, which opens any kind of file without reading it. */
+const pathOnly = 0o10000000
+
+/** Bubblewrap mounts the open file, so a running service cannot replace the path with a link after this check. */
+export function openWithoutLinks(path: string): number {
+  const descriptor = openSync(path, pathOnly)
+  if (readlinkSync(`/proc/self/fd/${descriptor}`) === path) return descriptor
+  closeSync(descriptor)
+  throw new Error(`${path} leads through a link that the service may have made; remove the link`)
+}

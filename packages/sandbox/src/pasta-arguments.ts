@@ -1,0 +1,34 @@
+// By default, pasta copies the machine's addresses and routes, and fails if there are none. Here it gets fixed ones instead. So it starts on
+// a machine without a network, and its sockets take whichever route exists later.
+
+/** A port of the machine that leads to a port inside. The program sees the address of each caller. */
+export interface DirectPort {
+  readonly protocol: 'tcp' | 'udp'
+  /** An IPv4 address of the machine. */
+  readonly host: string
+  readonly port: number
+  readonly inner: number
+}
+
+/** The address of a program in its private network. */
+export const ownAddress = '10.0.2.100'
+
+const addresses = [
+  ...['--config-net', '--ipv4-only', '--interface', 'lo', '--ns-ifname', 'eth0', '--mac-addr', '02:00:00:00:00:01'],
+  ...['--address', ownAddress, '--netmask', '24', '--gateway', '10.0.2.2', '--no-dhcp']
+]
+/** Without these options, pasta would open the machine's loopback to the program. */
+const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
+
+/** Returns the options of pasta for the network of a process. Only `ports` lead in. */
+export function toPastaOptions(pid: number, ports: readonly DirectPort[], isRoot: boolean): string[] {
+  const forwards = (['tcp', 'udp'] as const).flatMap(protocol => {
+    const own = ports.filter(each => each.protocol === protocol)
+    const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
+    return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
+  })
+  // As root, pasta would become the user 65534, which cannot enter the network. It may not even look at the holder, so
+  // it gets the namespace as its input.
+  const target = isRoot ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
+  return ['--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target]
+}

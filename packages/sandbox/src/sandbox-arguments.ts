@@ -1,0 +1,217 @@
+// Builds the commands of bubblewrap and crun as data. The file sandbox.ts opens their pipes and files, and starts them.
+
+import { resolve } from 'node:path'
+import { invariant } from '@instar/core'
+import { isInside, type DataPaths } from '@instar/disk'
+import { systemPath } from './executables.js'
+import { runtimeFolder, toProcess, toRuntimeFiles } from './images/container-spec.js'
+import { rootPath, type ImageRoot } from './images/image-root.js'
+import type { Machine } from './machine.js'
+import { networkFiles } from './namespaces.js'
+import { oneUserFilter, toImageOptions } from './one-user/faked-root.js'
+import { idVariable } from './process-tree.js'
+import { placeOf, toMountOptions, type View } from './sandbox-view.js'
+import type { Reach, Sandbox, ServiceCommand } from './service-command.js'
+import { inTerminal } from './terminal.js'
+
+/** The paths of the operator's setting, the folders with keys, and the folders of Instar itself. */
+type NamedPaths = Partial<Record<'read' | 'write' | 'hide' | 'keys' | 'installed', readonly string[] | undefined>>
+
+/** Decides what all sandboxes of a peer show and hide. */
+export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine): Sandbox {
+  const { hide = [], keys = [], installed = [] } = named
+  const [read = [], write = []] = [named.read, named.write].map(each => each?.map(path => resolve(path)))
+  const secrets = [...machine.privatePaths('/etc'), ...machine.privatePaths('/usr/local')]
+  return {
+    bubblewrap: machine.findBubblewrap(),
+    read: [...machine.systemPaths(), ...installed, ...read],
+    write,
+    granted: [...read, ...write],
+    home: peer.home,
+    hide: [
+      ...[peer.root, ...machine.homesOfUser(), ...keys, ...hide].flatMap(each => [each, ...machine.allPathsOf(each)]),
+      ...secrets.filter(path => ![...read, ...write].some(granted => isInside(granted, path)))
+    ],
+    hostile: [peer.state, peer.scratch, peer.home, ...write]
+  }
+}
+
+/**
+ * Builds the start of a command in a new sandbox. Behind the command's own descriptors, bubblewrap expects pipes for `options`, its info,
+ * its status and each of `inputs`, and then each path of `mounted`, opened without links.
+ *
+ * @param isBlocked whether the command waits for a byte from one more pipe
+ * @throws if a path is missing, or a variable contains a null character
+ */
+export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Machine, isBlocked: boolean) {
+  const { env, reach = {} } = command
+  const { namespaces, container } = reach
+  const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
+  const mounted: string[] = []
+  const view = toView(sandbox, reach, machine)
+  const inner = enterImage(command, sandbox, machine, view, statusAt + 1)
+  const options = toArgs([
+    ...toMountOptions(view, machine, path => statusAt + inner.inputs.length + mounted.push(path)),
+    ...processOptions(command, sandbox, machine),
+    ...inner.options,
+    ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`],
+    ...(isBlocked ? ['--block-fd', `${statusAt + inner.inputs.length + mounted.length + 1}`] : [])
+  ])
+  // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
+  const bubblewrap = [...(namespaces?.prefix(container?.network) ?? []), ...sandbox.bubblewrap]
+  const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
+  const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
+  return { outer, view, options, inputs: inner.inputs, mounted, argsAt, statusAt }
+}
+
+/** Builds the start of a command in a running container. Crun expects a file with `processText` behind the command's own descriptors. */
+export function toExecLaunch(command: ServiceCommand, machine: Machine) {
+  const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
+  invariant(
+    namespaces !== undefined && image !== undefined && container !== undefined,
+    'only a container takes further commands'
+  )
+  // If the container does not run, `nsenter` fails.
+  const enter = [
+    ...namespaces.prefix(container.network),
+    'nsenter',
+    `--target=${inside?.runtimePid?.() ?? 0}`,
+    '--mount',
+    '--pid'
+  ]
+  const exec = [...crun(machine), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
+  // Such a command can open /dev/stdin and /dev/stdout only if they are pipes. Node would use sockets.
+  const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
+  const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
+  const argv = [...input, ...enter, '--', ...inTerminal(exec, command.terminal)]
+  const outer = { argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }
+  return { outer, processText: JSON.stringify(toProcess(command, image, container)), needsPipes, namespaces }
+}
+
+/** Returns the words that run in the sandbox, its further options, and the contents of the pipes with the numbers from `at` on. */
+function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine, view: View, at: number) {
+  const { argv, cwd = '/', env, reach: { namespaces, image, container } = {} } = command
+  if (namespaces === undefined || image === undefined) return { words: argv, options: [], inputs: [] }
+  const shown = [...view.read, ...view.write].map(placeOf)
+  const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
+  if (container !== undefined) {
+    // Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
+    const writable = [...view.write, ...overlaysOf(command.reach)].map(placeOf)
+    const limit = (each: ImageRoot['mounts'][number]) =>
+      writable.includes(each.from) ? each : { ...each, isReadOnly: true }
+    const root = { ...image, mounts: [...paths, ...image.mounts].map(limit) }
+    const texts = toRuntimeFiles(command, root, container, container.network !== 'machine')
+    return {
+      words: [...crun(machine), 'run', '--bundle', runtimeFolder, containerName],
+      options: [
+        ...texts.flatMap(([name], i) => ['--perms', '644', '--file', `${at + i}`, `${runtimeFolder}/${name}`]),
+        ...Object.values(container.devices ?? {}).flatMap(path => ['--dev-bind', path, path])
+      ],
+      inputs: texts.map(([, content]) => Buffer.from(content))
+    }
+  }
+  const files = networkFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
+  // A file that the authors have mounted replaces the peer's file.
+  const mounts = [...files, ...paths, ...image.mounts]
+  const options = toImageOptions({ ...image, mounts }, namespaces.fromOutside(namespaces.pathOfRoot(image.name)), cwd)
+  return {
+    words: [bubblewrapOf(sandbox, machine), '--args', `${at}`, '--seccomp', `${at + 1}`, '--', ...argv],
+    options: [],
+    inputs: [toArgs([...options, ...toEnvironmentOptions(env)]), oneUserFilter()]
+  }
+}
+
+/** Each container has a sandbox of its own, so all can have the same name. */
+const containerName = 'service'
+
+/** The launcher limits the whole sandbox, so crun needs no cgroup. */
+function crun(machine: Machine): string[] {
+  return [machine.findCrun(), '--root', `${runtimeFolder}/state`, '--cgroup-manager=disabled']
+}
+
+function toArgs(options: readonly string[]): Buffer {
+  if (options.some(each => each.includes('\0'))) throw new Error('its environment contains a null character')
+  return Buffer.from(`${options.join('\0')}\0`)
+}
+
+function bubblewrapOf({ bubblewrap }: Sandbox, machine: Machine): string {
+  return machine.realPath(bubblewrap.at(-1) ?? '')
+}
+
+/** Decides which paths one command can read and write. */
+export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
+  const { write = [], temporary = [], hide = [], isRehearsal } = reach
+  const read = [
+    ...(reach.read ?? []),
+    ...(reach.image === undefined ? [] : [reach.container ? machine.findCrun() : bubblewrapOf(sandbox, machine)])
+  ]
+  const { home, hostile } = sandbox
+  const present = (list: readonly string[]): string[] => list.filter(machine.exists)
+  const view = {
+    read: [...present(sandbox.read), ...read],
+    // An earlier process of the service could have made any of these paths a link.
+    write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
+    // Crun refuses a machine that has cgroups of both versions, even if it uses none.
+    temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [runtimeFolder, '/sys/fs/cgroup'] : [])],
+    hide: [...sandbox.hide, ...hide],
+    shared: [...sharedOf(reach, machine), ...overlaysOf(reach)],
+    hostile
+  }
+  if (isRehearsal === true) {
+    // The rehearsal's own folders hold the sockets through which the peer reaches it.
+    const sockets = machine.socketPaths().filter(path => !write.some(each => isInside(placeOf(each), path)))
+    return {
+      ...view,
+      read: [...present([...sandbox.read, ...sandbox.write]).filter(path => !machine.isSocket(path)), ...read],
+      temporary: [...view.temporary, home],
+      hide: [...view.hide, ...sockets]
+    }
+  }
+  return {
+    ...view,
+    read: [...machine.resolverPaths(), ...view.read],
+    write: [...present([...sandbox.write, home]), ...view.write]
+  }
+}
+
+/** Root keeps these capabilities, so that its program can use the files of other users and switch to them. None can change a mount. */
+const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
+
+function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }: Sandbox, machine: Machine): string[] {
+  const { namespaces, image, hasNetwork = reach.isRehearsal !== true || namespaces !== undefined } = reach
+  const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
+  const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
+  // These capabilities count only in the user namespace of the containers. Crun drops most of them before it starts the command.
+  if (reach.container !== undefined) return ['--unshare-pid', '--cap-add', 'ALL', '--chdir', '/']
+  // With the id 0, the second bubblewrap would need a capability.
+  if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
+  const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
+  if (reach.isUnprivileged === true) return [...options, ...asUser(65_534, 65_534)]
+  if (machine.uid() === 0) return [...options, ...capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`])]
+  return namespaces === undefined ? options : [...options, ...asUser(machine.uid(), machine.gid())]
+}
+
+function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
+  return Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
+}
+
+function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
+  return overlays.map(({ name, path }) => {
+    invariant(namespaces !== undefined, 'an overlay lies in namespaces')
+    return { from: namespaces.pathOfRoot(name), to: path, option: '--bind' }
+  })
+}
+
+/** Lists the mounts that come from the namespaces of a command. */
+function sharedOf({ namespaces, image }: Reach, machine: Machine): View['shared'] {
+  if (namespaces === undefined) return []
+  if (image !== undefined)
+    return [
+      { from: namespaces.pathOfRoot(image.name), to: rootPath, option: '--bind' },
+      ...networkFiles.map(
+        name => ({ from: namespaces.pathOfFile(name), to: `/instar/${name}`, option: '--ro-bind' }) as const
+      )
+    ]
+  if (!machine.exists('/etc/hosts')) return []
+  return [{ from: namespaces.pathOfFile('hosts'), to: machine.realPath('/etc/hosts'), option: '--ro-bind' }]
+}

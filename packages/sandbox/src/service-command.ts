@@ -1,0 +1,53 @@
+import type { ContainerSettings } from './images/container-spec.js'
+import type { ImageRoot } from './images/image-root.js'
+import type { Namespaces } from './namespaces.js'
+import type { View } from './sandbox-view.js'
+import type { ServiceProcess } from './service-process.js'
+import type { TerminalSize } from './terminal.js'
+
+/** What one process may use, besides the system, its home and the operator's grants. All mounted paths must exist. */
+export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary' | 'hide'>> {
+  /** A rehearsal gets an empty home, and cannot write to the operator's grants. */
+  readonly isRehearsal?: boolean
+  /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
+  readonly isUnprivileged?: boolean
+  /** Default: true, except in a rehearsal. */
+  readonly hasNetwork?: boolean
+  /** Replaces the machine's network. */
+  readonly namespaces?: Namespaces | undefined
+  /** Further roots of `namespaces`, each of which covers the mount at its path. */
+  readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string }>
+  /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
+  readonly image?: ImageRoot | undefined
+  /** Makes a container of the image, in this network. */
+  readonly container?: (ContainerSettings & { readonly network: Namespaces | 'machine' }) | undefined
+}
+
+/** A command that runs code of the authors. */
+export interface ServiceCommand {
+  /** The executable and its arguments. A name with a slash is relative to `cwd`. Other names are looked up in the `PATH` of `env`. */
+  readonly argv: readonly string[]
+  /** The working directory, as the command sees it. */
+  readonly cwd?: string
+  /** The whole environment. The command inherits no variable from the peer. */
+  readonly env: Readonly<Record<string, string | undefined>>
+  readonly stdio: ReadonlyArray<'ignore' | 'pipe' | 'ipc'>
+  readonly reach?: Reach
+  /** Gives the command a terminal, to which its input and output lead. */
+  readonly terminal?: TerminalSize | undefined
+  /** The running container in which the command starts, as with `docker exec`. */
+  readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
+  /** How long the command may take to save its data after a crash of the peer. */
+  readonly stopMs?: number | undefined
+}
+
+/** What all sandboxes of one peer have in common. */
+export interface Sandbox extends Pick<View, 'hide' | 'hostile'> {
+  /** The words that start bubblewrap. */
+  readonly bubblewrap: readonly string[]
+  readonly read: readonly string[]
+  readonly write: readonly string[]
+  /** The paths among `read` and `write` that the operator has named. */
+  readonly granted: readonly string[]
+  readonly home: string
+}
