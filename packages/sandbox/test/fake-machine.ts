@@ -1,0 +1,39 @@
+import type { ImageRoot } from '../src/images/image-root.js'
+import type { Machine } from '../src/machine.js'
+
+/**
+ * Returns the machine of an ordinary user. A path's name says what it is: `missing` does not exist, a name with a dot is a file, `.sock`
+ * is a socket, and `link` leads to `target` in the same folder.
+ */
+export function createMachine(facts: Partial<Machine> = {}): Machine {
+  const exists = (path: string) => path.startsWith('/') && !path.includes('missing')
+  const realPath = (path: string) => {
+    if (!exists(path)) throw new Error(`ENOENT: ${path}`)
+    return path.replaceAll('/link', '/target')
+  }
+  return {
+    uid: () => 1000,
+    gid: () => 100,
+    exists,
+    realPath,
+    isSocket: path => path.endsWith('.sock'),
+    maybeFind: path => (exists(path) ? [{ path: realPath(path), isFolder: !path.includes('.') }] : []),
+    findCrun: () => '/bin/crun',
+    findBubblewrap: () => ['/bin/bwrap'],
+    allPathsOf: () => [],
+    homesOfUser: () => ['/home/ada'],
+    privatePaths: folder => [`${folder}/private`],
+    resolverPaths: () => ['/run/resolver'],
+    socketPaths: () => [],
+    systemPaths: () => ['/usr'],
+    ...facts
+  }
+}
+
+/** An image that runs as root, without mounts. */
+export const image: ImageRoot = { name: 'web', uid: 0, gid: 0, mounts: [], stopSignal: 'SIGTERM' }
+
+/** Returns one line for each long option and its values. */
+export function toLines(words: readonly string[]): string[] {
+  return words.join(' ').split(/ (?=--)/)
+}
