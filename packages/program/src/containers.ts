@@ -2,26 +2,14 @@ import { existsSync } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { foldersOf, hasContainers, InstarError, messageOf, processesOf, type ProgramPlan } from '@instar/core'
-import { fileHelper, isInside, noLinks, onDisk, type DataPaths } from '@instar/disk'
+import { fileHelper, noLinks, onDisk, type DataPaths } from '@instar/disk'
 import { userOf } from '@instar/sandbox'
 import pLimit from 'p-limit'
 import { useFileHelper } from './file-helper.js'
-import { dataFolderOf } from './files/binding.js'
 import { moveStoreOut } from './files/data-folder.js'
-import type { FolderVolumes } from './files/folder-volumes.js'
 import { accessOf, fillVolume, makeOwnedLayer } from './files/image-files.js'
 import { applyOwnersList, giveFiles } from './files/owners.js'
-
-/** A program on the real data, or on a rehearsal's copy. */
-interface Job {
-  readonly program: ProgramPlan
-  readonly stateDirectory: string
-  readonly copyOf?: string
-  readonly overlays?: ReadonlyMap<string, unknown> | undefined
-  readonly volumes?: FolderVolumes | undefined
-  readonly folderOf: (bundle: string) => Promise<string>
-  readonly signal: AbortSignal
-}
+import { foldersOfJob, mountedVolumesOf, type VolumesJob } from './mounted-volumes.js'
 
 /** Gives the files of one peer the owners that its containers expect. */
 export class ContainerFiles {
@@ -43,7 +31,7 @@ export class ContainerFiles {
   }
 
   /** Does the slow work for these programs, while another one may run. @throws InstarError ProcessNotStarted, DiskFull */
-  async prepare(programs: readonly ProgramPlan[], folderOf: Job['folderOf']): Promise<void> {
+  async prepare(programs: readonly ProgramPlan[], folderOf: VolumesJob['folderOf']): Promise<void> {
     const { images, owners } = this.#paths
     const processes = programs.filter(hasContainers).flatMap(each => processesOf(each))
     if (processes.length === 0 && !existsSync(owners)) return
@@ -74,7 +62,7 @@ export class ContainerFiles {
   }
 
   /** Prepares the volumes for the commands of a program. Call it after the snapshot, and before any command runs. */
-  async enter(job: Job): Promise<void> {
+  async enter(job: VolumesJob): Promise<void> {
     const { program, stateDirectory, volumes, signal } = job
     if (!hasContainers(program)) return this.#giveBack(job)
     for (const directory of [stateDirectory, ...foldersOf(program).flatMap(name => volumes?.directoryOf(name) ?? [])])
@@ -83,7 +71,7 @@ export class ContainerFiles {
   }
 
   /** Gives the volumes of a release without containers to the users who will write them. Until now, one user has owned all files. */
-  async setOwners(job: Job): Promise<void> {
+  async setOwners(job: VolumesJob): Promise<void> {
     for (const volume of await mountedVolumesOf(job, this.#paths)) {
       const { uid, gid } = userOf(volume.process, await realpath(volume.image))
       if (!volume.isReadOnly) await giveFiles(volume.folder, accessOf(volume).owner ?? [uid, gid], 0)
@@ -91,7 +79,7 @@ export class ContainerFiles {
   }
 
   /** A release without containers can use only the files of the peer's user. Root's own programs can use all files. */
-  async #giveBack(job: Job): Promise<void> {
+  async #giveBack(job: VolumesJob): Promise<void> {
     if (!this.mayExist || (fileHelper === undefined && (job.program.image === undefined || process.geteuid?.() !== 0)))
       return
     const mounted = await mountedVolumesOf(job, this.#paths)
@@ -99,30 +87,4 @@ export class ContainerFiles {
       if (job.program.image === undefined || mounted.some(each => each.folder === folder && !each.isReadOnly))
         await giveFiles(folder, [0, 0])
   }
-}
-
-/** Returns the folders that a job may change, by the names of their volumes. */
-function foldersOfJob({ program, stateDirectory, copyOf, volumes, overlays }: Job): Map<string, string> {
-  const folders = new Map([['data', dataFolderOf(stateDirectory)]])
-  for (const { name, path, copy } of volumes?.mountsOf(program) ?? [])
-    if (copyOf === undefined || copy !== undefined) folders.set(name, copy ?? path)
-  for (const name of overlays?.keys() ?? []) folders.delete(name)
-  return folders
-}
-
-/** Of several mounts of a volume, those come first whose image has files or an owner there. */
-async function mountedVolumesOf(job: Job, { root, images }: DataPaths) {
-  const folders = foldersOfJob(job)
-  const mounted = []
-  for (const process of processesOf(job.program)) {
-    const { mounts = {}, uid = 0, gid = 0, container } = process.image ?? {}
-    const [image, user] = [await job.folderOf(process.bundle), uid === 0 ? undefined : ([uid, gid] as const)]
-    for (const [path, { volume = '', readOnly: isReadOnly = false }] of Object.entries(mounts)) {
-      const [folder, fills] = [folders.get(volume), container?.fills?.includes(path) === true]
-      if (folder === undefined) continue
-      const rank = Number(fills) + Number(existsSync(join(images, process.bundle, path)))
-      mounted.push({ rank, isBound: !isInside(root, folder), process, folder, image, path, user, isReadOnly, fills })
-    }
-  }
-  return mounted.sort((a, b) => b.rank - a.rank)
 }
