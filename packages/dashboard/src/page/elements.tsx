@@ -4,6 +4,7 @@ import type { SuggestedCommand } from '@instar/node/control'
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { useNetwork } from './api.js'
+import { findRows } from './find-rows.js'
 
 export function Heading({ title, tone, children }: { title: string; tone?: string; children?: ComponentChildren }) {
   return (
@@ -157,20 +158,10 @@ export function Command({ command }: Pick<SuggestedCommand, 'command'>) {
 
 export const compareNames = new Intl.Collator(undefined, { numeric: true }).compare
 
-const pageRows = 50
-
 /** Lets the reader search a list, filter it by kind, and turn its pages. Returns the rows to draw, and the controls. */
 export function useFinder<Row>(rows: readonly Row[], textOf: (row: Row) => string, kindsOf: (row: Row) => string[]) {
   const [{ search, kind, page }, set] = useState({ search: '', kind: '', page: 0 })
-  const wanted = search.trim().toLowerCase()
-  const found = rows.filter(
-    row => (kind === '' || kindsOf(row).includes(kind)) && (wanted === '' || textOf(row).toLowerCase().includes(wanted))
-  )
-  const kinds = Map.groupBy(rows.flatMap(kindsOf), each => each)
-  if (kind !== '' && !kinds.has(kind)) kinds.set(kind, [])
-  const lastPage = Math.max(0, Math.ceil(found.length / pageRows) - 1)
-  const current = Math.min(page, lastPage)
-  const shown = found.slice(current * pageRows, (current + 1) * pageRows)
+  const { shown, kinds, current, lastPage, range } = findRows(rows, { search, kind, page }, textOf, kindsOf)
   const controls = (
     <div class="controls">
       <input
@@ -196,9 +187,7 @@ export function useFinder<Row>(rows: readonly Row[], textOf: (row: Row) => strin
   )
   const pager = lastPage > 0 && (
     <div class="controls pager">
-      <span class="muted">
-        {current * pageRows + 1}–{current * pageRows + shown.length} of {found.length}
-      </span>
+      <span class="muted">{range}</span>
       <button disabled={current === 0} onClick={() => set({ search, kind, page: current - 1 })}>
         Previous
       </button>

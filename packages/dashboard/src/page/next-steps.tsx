@@ -1,6 +1,7 @@
 import type { OperatorAction, RollOut } from '@instar/node/control'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { ask, useNetwork } from './api.js'
+import { toControls, type Question } from './controls.js'
 import { Advice, Badge, Card, Command, PeerLink, Words, Facts } from './elements.js'
 
 /** Shows what people can do about a version: buttons for this peer, and commands for the whole network. */
@@ -58,29 +59,22 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
 }
 
 function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
-  const [chosen, setChosen] = useState<OperatorAction>()
-  // The question ends with the offer. A late "Upgrade anyway" would turn off the health checks of a trial that has begun meanwhile.
-  const unconfirmed = actions.find(each => each.label === chosen?.label)
-  useLayoutEffect(() => {
-    if (unconfirmed === undefined) setChosen(undefined)
-  })
+  const [chosen, choose] = useState<OperatorAction>()
   const [error, setError] = useState('')
   const perform = ({ path, body }: OperatorAction): void => {
     setError('')
     ask(path, body).catch((thrown: unknown) => setError((thrown as Error).message))
   }
+  const { buttons, question } = toControls(actions, { chosen, choose, perform })
+  useLayoutEffect(() => {
+    if (question === undefined) choose(undefined)
+  })
   return (
     <>
       <div class="controls">
-        {actions.map(action => (
-          <button
-            key={action.label}
-            title={action.effect}
-            // The second click of a double click would hit the button that has replaced this one.
-            onClick={({ detail }) => detail < 2 && (action.isRisky ? setChosen : perform)(action)}
-          >
-            {action.label}
-            {action.isRisky && '…'}
+        {buttons.map(({ text, ...button }) => (
+          <button key={text} {...button}>
+            {text}
           </button>
         ))}
       </div>
@@ -89,29 +83,12 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
           <Advice text={error} />
         </p>
       )}
-      {unconfirmed && (
-        <Confirmation
-          action={unconfirmed}
-          version={version}
-          onEnd={isConfirmed => {
-            setChosen(undefined)
-            if (isConfirmed) perform(unconfirmed)
-          }}
-        />
-      )}
+      {question && <Confirmation {...question} version={version} />}
     </>
   )
 }
 
-function Confirmation({
-  action,
-  version,
-  onEnd
-}: {
-  action: OperatorAction
-  version: number
-  onEnd: (isConfirmed: boolean) => void
-}) {
+function Confirmation({ action, answers, onClose, version }: Question & { version: number }) {
   const { status, nameOf } = useNetwork()
   const dialog = useRef<HTMLDialogElement>(null)
   useLayoutEffect(() => dialog.current?.showModal(), [])
@@ -120,17 +97,18 @@ function Confirmation({
       ref={dialog}
       class="card"
       aria-labelledby="question"
-      onClose={event => onEnd(event.currentTarget.returnValue === 'yes')}
+      onClose={event => onClose(event.currentTarget.returnValue)}
     >
       <h2 id="question">
         {action.label}: version {version} at {nameOf(status.peer)}
       </h2>
       <p>{action.effect}</p>
       <div class="controls pager">
-        <button onClick={() => dialog.current?.close()}>Cancel</button>
-        <button class="primary" onClick={() => dialog.current?.close('yes')}>
-          {action.label}
-        </button>
+        {answers.map(({ text, value, look }) => (
+          <button class={look} onClick={() => dialog.current?.close(value)}>
+            {text}
+          </button>
+        ))}
       </div>
     </dialog>
   )

@@ -1,0 +1,41 @@
+import type { OperatorAction } from '@instar/node/control'
+
+interface Choice {
+  /** The risky action whose button the operator has clicked. */
+  readonly chosen: OperatorAction | undefined
+  readonly choose: (action: OperatorAction | undefined) => void
+  readonly perform: (action: OperatorAction) => void
+}
+
+/** The dialog that asks before a risky action. */
+export interface Question {
+  readonly action: OperatorAction
+  /** The first answer has the focus. */
+  readonly answers: ReadonlyArray<{ readonly text: string; readonly value: string; readonly look?: string }>
+  /** Takes the value of an answer. The Escape key gives an empty value. */
+  readonly onClose: (value: string) => void
+}
+
+/** Returns a button for each action that the peer offers, and the open question. A risky action runs only after its confirmation. */
+export function toControls(actions: readonly OperatorAction[], { chosen, choose, perform }: Choice) {
+  const buttons = actions.map(action => ({
+    text: action.isRisky ? `${action.label}…` : action.label,
+    title: action.effect,
+    // The second click of a double click would hit the button that has replaced this one.
+    onClick: ({ detail }: { detail: number }) => detail < 2 && (action.isRisky ? choose : perform)(action)
+  }))
+  // The question ends with the offer. A late "Upgrade anyway" would turn off the health checks of a trial that has begun meanwhile.
+  const action = actions.find(each => each.label === chosen?.label)
+  const question: Question | undefined = action && {
+    action,
+    answers: [
+      { text: 'Cancel', value: '' },
+      { text: action.label, value: 'yes', look: 'primary' }
+    ],
+    onClose: value => {
+      choose(undefined)
+      if (value === 'yes') perform(action)
+    }
+  }
+  return { buttons, question }
+}

@@ -1,0 +1,21 @@
+const pageRows = 50
+
+/** Returns one page of the rows that match a search and a kind. An empty text matches all rows, and pages count from 0. */
+export function findRows<Row>(
+  rows: readonly Row[],
+  { search, kind, page }: { search: string; kind: string; page: number },
+  textOf: (row: Row) => string,
+  kindsOf: (row: Row) => string[]
+) {
+  const wanted = search.trim().toLowerCase()
+  const found = rows.filter(
+    row => (kind === '' || kindsOf(row).includes(kind)) && (wanted === '' || textOf(row).toLowerCase().includes(wanted))
+  )
+  const kinds = Map.groupBy(rows.flatMap(kindsOf), each => each)
+  if (kind !== '' && !kinds.has(kind)) kinds.set(kind, [])
+  const lastPage = Math.max(0, Math.ceil(found.length / pageRows) - 1)
+  const current = Math.min(page, lastPage)
+  const shown = found.slice(current * pageRows, (current + 1) * pageRows)
+  const range = `${current * pageRows + 1}–${current * pageRows + shown.length} of ${found.length}`
+  return { shown, kinds, current, lastPage, range }
+}
