@@ -14,7 +14,13 @@ const cache = '.cache/mutation'
 process.chdir(root)
 
 const targets = {
-  planner: globSync('packages/planner/src/**/*.ts')
+  planner: globSync('packages/planner/src/**/*.ts'),
+  // These files build the arguments of sandboxes and the specifications of containers.
+  builders: globSync([
+    'packages/sandbox/src/**/{*-arguments,sandbox-view,container-spec,faked-root,id-maps,limits}.ts',
+    'packages/program/src/{command-line,mounted-volumes,own-settings,program-view}.ts',
+    'packages/images/src/compose-container.ts'
+  ])
 }
 
 const options = process.argv.slice(2).filter(word => word.startsWith('-'))
@@ -53,8 +59,9 @@ const env = { ...process.env, MUTATION_TESTS: JSON.stringify([...new Set(files.m
 const args = [stryker, 'run', `${results}.config.json`, ...options]
 process.exitCode = spawnSync(process.execPath, args, { env, stdio: 'inherit' }).status ?? 1
 
-/** Selects the quick tests of a file's package. */
+/** Selects the quick tests of a file's package. A builder gets only its own test file, because other tests there start processes. */
 function toTestPattern(file) {
+  if (targets.builders.includes(file)) return file.replace(/\/src\/(.*)\.ts$/, '/test/$1.test.ts')
   return file.replace(/\/src\/.*/, '/test/**/!(*.slow|*.long).test.ts')
 }
 
