@@ -1,4 +1,4 @@
-// Stryker activates most mutants only after a test file has loaded. In the shared thread, the previous mutant would act until then.
+// Stryker activates most mutants only after a test file has loaded. In the shared worker, the previous mutant would act until then.
 
 import { inject } from 'vitest'
 

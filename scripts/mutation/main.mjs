@@ -43,7 +43,7 @@ const config = {
   cleanTempDir: 'always',
   // Vitest checks no types, so Stryker need not rewrite each file.
   disableTypeChecks: false,
-  // The thread of the tests grows with each mutant.
+  // The worker of the tests grows with each mutant.
   maxTestRunnerReuse: 500,
   incremental: true,
   incrementalFile: `${results}.json`,

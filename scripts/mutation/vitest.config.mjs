@@ -1,27 +1,28 @@
-// Stryker runs vitest once for each mutant. A new thread for each run would spend most of its time on loading vitest and the built
-// packages. So all runs share one thread, in which vitest evaluates only the sources and the tests again.
+// Stryker runs vitest once for each mutant. A new worker for each run would spend most of its time on loading vitest and the built
+// packages. So all runs share one worker, in which vitest evaluates only the sources and the tests again.
 
 import { EventEmitter } from 'node:events'
 import { defineConfig } from 'vitest/config'
-import { ThreadsPoolWorker } from 'vitest/node'
+import { ForksPoolWorker } from 'vitest/node'
 
-let thread
+// The worker is a process, because the sandbox loads `node:trace_events`, which a thread lacks.
+let worker
 
-/** Stands for a new thread in one run. It passes only the first `start` to the shared thread, and no `stop`. */
-class SharedThread extends EventEmitter {
-  name = 'shared-thread'
-  #isFirst = thread === undefined
+/** Stands for a new worker in one run. It passes only the first `start` to the shared worker, and no `stop`. */
+class SharedWorker extends EventEmitter {
+  name = 'shared-worker'
+  #isFirst = worker === undefined
   #config
   #listeners = ['message', 'error', 'exit'].map(event => [event, value => this.emit(event, value)])
 
   constructor(options) {
     super()
-    thread ??= new ThreadsPoolWorker(options)
+    worker ??= new ForksPoolWorker(options)
   }
 
   async start() {
-    if (this.#isFirst) await thread.start()
-    for (const [event, listener] of this.#listeners) thread.on(event, listener)
+    if (this.#isFirst) await worker.start()
+    for (const [event, listener] of this.#listeners) worker.on(event, listener)
   }
 
   async stop() {}
@@ -31,14 +32,14 @@ class SharedThread extends EventEmitter {
     if (message.type === 'start') this.#config = message.context.config
     if (message.type === 'start' && !this.#isFirst) return this.#respond('started')
     if (message.type === 'run')
-      return thread.send({ ...message, context: { ...message.context, config: this.#config } })
-    if (message.type !== 'stop') return thread.send(message)
-    for (const [event, listener] of this.#listeners) thread.off(event, listener)
+      return worker.send({ ...message, context: { ...message.context, config: this.#config } })
+    if (message.type !== 'stop') return worker.send(message)
+    for (const [event, listener] of this.#listeners) worker.off(event, listener)
     this.#respond('stopped')
   }
 
   deserialize(message) {
-    return message
+    return worker.deserialize(message)
   }
 
   #respond(type) {
@@ -46,7 +47,7 @@ class SharedThread extends EventEmitter {
   }
 }
 
-const poolRunner = { name: 'shared-thread', createPoolWorker: options => new SharedThread(options) }
+const poolRunner = { name: 'shared-worker', createPoolWorker: options => new SharedWorker(options) }
 
 export default defineConfig({
   // Stryker overrides the option `pool`, so a plug-in sets it afterwards.
