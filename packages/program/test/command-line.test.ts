@@ -84,6 +84,7 @@ describe('a database', () => {
   it.each<[string, ProgramPlan['volumes'], string, object]>([
     ['has its password only in the environment', { db: postgresql, other }, url, { ...secrets, PGPASSWORD: 's!' }],
     ['sets no PGPASSWORD beside a second PostgreSQL', { db: postgresql, postgresql }, url, secrets],
+    ['sets PGPASSWORD if it is the only one', { db: postgresql }, url, { ...secrets, PGPASSWORD: 's!' }],
     ['of another kind sets no PGPASSWORD', { db: other }, url, secrets],
     ['without a password sets only its URL', { db: postgresql }, address, { DB_URL: address }]
   ])('%s', (_, volumes, bound, env) => {

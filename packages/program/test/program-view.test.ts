@@ -1,4 +1,4 @@
-import { mkdirSync, symlinkSync } from 'node:fs'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
 import type { Reach } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -139,6 +139,14 @@ describe('an image', () => {
     vi.stubEnv('TZ', 'Europe/Berlin')
     const { reach } = await viewOfProgram(createJob(root, { image: { ...image, container: {} } }), [])
     expect(listMounts(reach).write).toEqual(['~/state/data ~/state/data'])
+  })
+
+  it('starts as the user to which its script would switch, unless it is a container', async () => {
+    writeFileSync(`${root}/new/start`, '#!/bin/sh\nexec gosu $USER serve')
+    const start = (container?: object) =>
+      viewOfProgram(createJob(root, { run: ['/start'], image: { ...image, container } }), [])
+    expect((await start()).reach.image?.uid).toBe(1000)
+    expect((await start({})).reach.image?.uid).toBe(0)
   })
 
   it.each([

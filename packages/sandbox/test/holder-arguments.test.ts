@@ -41,7 +41,7 @@ it.each<[string, Partial<RootLayers>, string[], string[]]>([
   const roots = new Map([['a', { image: '/lower', directory: '/changes', ...layers }]])
   const { argv, mounted } = toHolderLaunch({ ...init, roots }, ['hold'], true)
   const upper = ['--bind /changes /ns/roots/a/own', '--dir /ns/roots/a/root']
-  expect(toLines(argv).slice(5)).toEqual([...lower, ...upper, `-- hold /ns/roots ${overlay} a`])
+  expect(toLines(argv).slice(4)).toEqual(['--tmpfs /ns', ...lower, ...upper, `-- hold /ns/roots ${overlay} a`])
   expect(mounted).toEqual(opened)
 })
 
