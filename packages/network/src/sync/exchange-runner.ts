@@ -114,14 +114,14 @@ export class ExchangeRunner {
   }
 
   /** Like `pullOnClaim`, but does not wait, and only logs a failure. */
-  protected pullSoon(peer: string): void {
+  pullSoon(peer: string): void {
     this.pullOnClaim(peer).catch((thrown: unknown) => {
       this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed')
     })
   }
 
   /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
-  protected pullFromCopies(peer: string): void {
+  pullFromCopies(peer: string): void {
     const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     const exchange = (stream: Stream) => this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
     this.#init.overlay
@@ -138,7 +138,7 @@ export class ExchangeRunner {
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
-  protected pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
+  pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
     const { overlay, random = Math.random } = this.#init
     const peers = [...overlay.neighbours()].filter(each => !this.#doubts.has(each) && condition(each))
     return peers[Math.floor(random() * peers.length)]
@@ -239,7 +239,7 @@ export class ExchangeRunner {
   }
 
   /** Whether the peer is admitted. A peer of the ticket counts too, because a newcomer cannot check certificates yet. */
-  protected isAdmitted(peer: string): boolean {
+  isAdmitted(peer: string): boolean {
     const { announcements } = this.#init
     return announcements.namedPeers.has(peer) || announcements.isAdmitted(peer)
   }

@@ -1,4 +1,5 @@
 import { setNewest, type Admission, type Announcement } from '@instar/core'
+import type { Heads } from '@instar/signer'
 import { ExchangeRunner, type ExchangeRunnerInit } from './exchange-runner.js'
 import type { Details } from './messages.js'
 
@@ -19,8 +20,9 @@ const hurryForMs = 120_000
  * Decides when to compare trust documents with a neighbour, and to fetch missing ones. These exchanges also carry announcements,
  * certificates and addresses (§5).
  */
-export class Sync extends ExchangeRunner {
+export class Sync {
   readonly #init: SyncInit
+  readonly #runner: ExchangeRunner
   readonly #askedAtMs = new Map<string, number>()
   /** The peers of the ticket that had not joined yet at the last sync with them. */
   readonly #notJoined = new Set<string>()
@@ -32,22 +34,22 @@ export class Sync extends ExchangeRunner {
   #timer: NodeJS.Timeout | undefined
 
   constructor(init: SyncInit) {
-    super({
+    this.#init = init
+    this.#runner = new ExchangeRunner({
       ...init,
       details: () => this.#details?.() ?? {},
       onComplete: (peer, isNewcomer) => this.#onComplete(peer, isNewcomer)
     })
-    this.#init = init
   }
 
   /** Call it before the overlay starts. */
-  override async start(): Promise<void> {
-    await super.start()
+  async start(): Promise<void> {
+    await this.#runner.start()
     const { overlay } = this.#init
-    overlay.on('neighbour', peer => this.pullSoon(peer))
+    overlay.on('neighbour', peer => this.#runner.pullSoon(peer))
     // An exchange tells a neighbour this peer's new addresses.
     overlay.on('moved', peer => {
-      if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.pullSoon(each)
+      if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
     })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
     // Each neighbour has its own limit, so that one that withholds the certificate cannot hide the announcement.
@@ -55,10 +57,25 @@ export class Sync extends ExchangeRunner {
     this.#plan()
   }
 
-  override async stop(): Promise<void> {
+  async stop(): Promise<void> {
     this.#isStopped = true
     clearTimeout(this.#timer)
-    await super.stop()
+    await this.#runner.stop()
+  }
+
+  /** See {@link ExchangeRunner.pullFrom}. */
+  pullFrom(peer: string): Promise<Heads> {
+    return this.#runner.pullFrom(peer)
+  }
+
+  /** See {@link ExchangeRunner.pullOnClaim}. */
+  pullOnClaim(peer: string): Promise<Heads> {
+    return this.#runner.pullOnClaim(peer)
+  }
+
+  /** See {@link ExchangeRunner.askForDetails}. */
+  askForDetails(peer: string): Promise<Details> {
+    return this.#runner.askForDetails(peer)
   }
 
   /** Sets what support members and authors get when they ask. */
@@ -82,17 +99,17 @@ export class Sync extends ExchangeRunner {
   #onHeard({ peer, newest, run }: Announcement, from: string, admission: Admission): void {
     const { trust, overlay } = this.#init
     // A newcomer waits for a sync with a peer of its ticket that has joined (§14).
-    if (this.#notJoined.delete(peer)) this.pullSoon(peer)
+    if (this.#notJoined.delete(peer)) this.#runner.pullSoon(peer)
     // Sync if the announcement names a newer version than this peer knows (R3).
     // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
     if (newest > trust.newest().version) {
-      if (from === peer) this.pullSoon(from)
+      if (from === peer) this.#runner.pullSoon(from)
       else this.#askAgain(from, peer)
     }
     // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
     // documents that list these keys (§13).
     else if (admission.by === 'nothing' && admission.code === 'NeedsNewerTrust') this.#askAgain(from)
-    if (run?.other !== undefined && overlay.neighbours().has(peer)) this.pullFromCopies(peer)
+    if (run?.other !== undefined && overlay.neighbours().has(peer)) this.#runner.pullFromCopies(peer)
   }
 
   /** Fetches documents from a neighbour because of a claim that anyone can invent. Runs at most once in ten seconds for each claimant. */
@@ -100,14 +117,14 @@ export class Sync extends ExchangeRunner {
     const nowMs = this.#nowMs()
     if (nowMs - (this.#askedAtMs.get(claimant) ?? -Infinity) < askAgainMs) return
     setNewest(this.#askedAtMs, claimant, nowMs, claimantsMax)
-    this.pullSoon(from)
+    this.#runner.pullSoon(from)
   }
 
   #onComplete(peer: string, isNewcomer: boolean): void {
     if (isNewcomer) {
       // Sync again as soon as the peer has joined, which may have happened during this exchange.
       if (this.#init.announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
-      else this.pullSoon(peer)
+      else this.#runner.pullSoon(peer)
     }
     this.#hasSynced = true
     for (const listener of this.#listeners) listener(peer, isNewcomer)
@@ -124,11 +141,12 @@ export class Sync extends ExchangeRunner {
   }
 
   #syncRegularly(): void {
-    const peer = this.pickNeighbour()
+    const runner = this.#runner
+    const peer = runner.pickNeighbour()
     // However many strangers connect, ask an admitted neighbour too. Its answer repairs any gap in the gossip.
-    const admitted = this.pickNeighbour(each => this.isAdmitted(each))
-    if (peer !== undefined) this.pullSoon(peer)
-    if (peer !== undefined && admitted !== undefined && !this.isAdmitted(peer)) this.pullSoon(admitted)
+    const admitted = runner.pickNeighbour(each => runner.isAdmitted(each))
+    if (peer !== undefined) runner.pullSoon(peer)
+    if (peer !== undefined && admitted !== undefined && !runner.isAdmitted(peer)) runner.pullSoon(admitted)
     this.#plan()
   }
 
