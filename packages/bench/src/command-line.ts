@@ -78,7 +78,7 @@ function toPattern(text: string): RegExp {
 }
 
 export function helpText(suites: readonly Suite[]): string {
-  return `Measures Instar on this machine and compares it with gRPC and plain libp2p.
+  return `Measures Instar on this machine and compares it with gRPC, HTTP/2 and plain libp2p.
 
   npm run bench -- <suite> [--only <pattern>] [--runs <n>] [--quick] [--json] [--peers <n,…>]
 

@@ -19,6 +19,7 @@ export interface Subjects {
 
 /** Display names of the RPC implementations that serve as baselines. */
 export const grpcName = 'grpc-js'
+export const bareName = 'Instar without versions, query'
 export const directName = 'Instar, query'
 
 type SubjectPlan =
@@ -32,8 +33,11 @@ type SubjectPlan =
     }
 
 export const subjectPlans: readonly SubjectPlan[] = [
+  { name: 'raw libp2p stream', served: 'raw' },
   { name: '@instar/rpc channel', served: 'channel' },
   { name: grpcName, served: 'grpc' },
+  { name: 'HTTP/2', served: 'http2' },
+  { name: bareName, served: 'bare' },
   { name: directName, peer: 'chain', method: 'echo', version: 1 },
   { name: 'Instar, query, no sandbox', peer: 'unsandboxed', method: 'echo', version: 1 },
   { name: 'Instar, query, relayed', peer: 'relayed', method: 'echo', version: 1 },

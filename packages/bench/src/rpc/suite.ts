@@ -3,7 +3,15 @@ import { compare } from '../measurement/measurement.js'
 import { compareWithOtherBuild, importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { loads, loadUnits, type Load } from '../measurement/load.js'
-import { directName, grpcName, startSubjects, subjectPlans, type Subject, type Subjects } from './start-subjects.js'
+import {
+  bareName,
+  directName,
+  grpcName,
+  startSubjects,
+  subjectPlans,
+  type Subject,
+  type Subjects
+} from './start-subjects.js'
 
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
@@ -13,12 +21,12 @@ const warmUps = 1
 const callsUntilOptimized = { full: 60_000, quick: 5_000 }
 
 /**
- * Compares calls to an Instar peer with calls over gRPC, and with calls through only some parts of Instar.
+ * Compares calls to an Instar peer with calls over other protocols, and with calls through only some parts of Instar.
  * All connections are encrypted.
  */
 export const rpcSuite: Suite = {
   name: 'rpc',
-  summary: 'calls, compared with grpc-js and with the channel alone',
+  summary: 'calls, compared with grpc-js, HTTP/2, a plain stream, and Instar without versions',
   async run(context) {
     const { runs, quick, only, against, signal, report, progress } = context
     const rounds = runs ?? (quick ? 3 : runsDefault)
@@ -53,7 +61,7 @@ export const rpcSuite: Suite = {
           }
         )
         const units = unitsOf(samples.values())
-        const baselines = others === undefined ? [grpcName, directName] : [grpcName]
+        const baselines = others === undefined ? [grpcName, bareName, directName] : [grpcName]
         const compared = { suite: 'rpc', samples, units, baselines, caseOf }
         for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
       }

@@ -1,7 +1,7 @@
 /** What a client process connects to, and which method it calls. This is plain data, because one process sends it to another. */
 export type Target =
-  | { readonly kind: 'channel'; readonly address: string }
-  | { readonly kind: 'grpc'; readonly address: string; readonly certificate: string }
+  | { readonly kind: 'raw' | 'channel' | 'bare'; readonly address: string }
+  | { readonly kind: 'grpc' | 'http2'; readonly address: string; readonly certificate: string }
   | {
       readonly kind: 'instar'
       readonly ticket: string

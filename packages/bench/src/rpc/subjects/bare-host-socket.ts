@@ -1,0 +1,12 @@
+/** File descriptor of the socket between peer and host process in the benchmark case `Instar without versions`. */
+export const bareDescriptor = 4
+
+export const bareChannelLimits = {
+  servingMax: 20_000,
+  pendingMax: 20_000,
+  queuedBytesMax: 128 * 1024 * 1024,
+  servingBytesMax: 128 * 1024 * 1024,
+  keepaliveMs: 0,
+  silenceMs: 0,
+  stallMs: 0
+} as const

@@ -1,0 +1,50 @@
+import { fork } from 'node:child_process'
+import type { Socket } from 'node:net'
+import { connect } from '@instar/client'
+import { Channel, Libp2pTransport, SocketTransport, greet, rpcProtocol, type Hello } from '@instar/rpc'
+import { bench } from '../../fixtures/contract.js'
+import type { Echo } from '../../measurement/drive.js'
+import { bareChannelLimits, bareDescriptor } from './bare-host-socket.js'
+import { listenFor } from './libp2p-node.js'
+import type { Target } from './target.js'
+
+// The benchmark case `Instar without versions` is the baseline for the cost of versioning: routing, simulation objects, contract checks and
+// snapshots. It uses the same client, processes, connections and encoding as a real call. However, the peer forwards calls without parsing
+// them, and the host calls a plain object.
+
+const network = '0'.repeat(64)
+const versionName = '0123456789abcdef'
+
+export async function serveBare(): Promise<Target> {
+  const child = fork(new URL('../server/bare-host.js', import.meta.url), {
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe']
+  })
+  const host = new Channel({
+    transport: new SocketTransport(child.stdio[bareDescriptor] as Socket),
+    limits: bareChannelLimits
+  })
+  const hello: Hello = {
+    format: { min: 1, max: 1 },
+    network,
+    role: 'peer',
+    class: bench.name,
+    running: 1,
+    served: [1, 1],
+    versions: [[1, versionName]],
+    instar: '0.0.0'
+  }
+  const address = await listenFor('instar', rpcProtocol, stream => {
+    void greet({
+      transport: new Libp2pTransport(stream),
+      hello,
+      onCall: (header, body, { cancellation }) => host.request(header, body, { signal: cancellation })
+    })
+  })
+  return { kind: 'bare', address }
+}
+
+export async function connectBare(address: string): Promise<Echo> {
+  const client = await connect({ network, addresses: [address] })
+  const object = client.object(bench, address, { version: 1 })
+  return bytes => object.echo(bytes)
+}
