@@ -5,6 +5,8 @@ import { toJsonLine } from './output/json-lines.js'
 import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
+import { catchUpSuite } from './catch-up/suite.js'
+import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
 import { httpSuite } from './http/suite.js'
 import { idleSuite } from './idle/suite.js'
@@ -23,7 +25,9 @@ const suites: readonly Suite[] = [
   fleetSuite,
   idleSuite,
   switchSuite,
-  rosterSuite
+  catchUpSuite,
+  rosterSuite,
+  devSuite
 ]
 
 process.exitCode = await main(process.argv.slice(2))
