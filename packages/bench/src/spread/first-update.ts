@@ -1,0 +1,123 @@
+// A peer that was installed by hand from a server archive fetches its first update of Instar. Each build gets an update whose code
+// differs from its own in the same way, and which has the same Node.
+
+import { execFileSync } from 'node:child_process'
+import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { instarVersion } from '@instar/core'
+import { compare } from '../measurement/measurement.js'
+import { buildOf, ofOtherBuild, ownClone } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+import { Lines } from './lines.js'
+
+/** A clone, and its unpacked archive. */
+interface Build {
+  readonly subject: string
+  readonly clone: string
+  readonly installed: string
+}
+
+const [nextRelease, otherRelease] = ['first update, next release', 'first update, to the other build']
+/** The next release changes one in so many of Instar's modules. */
+const editEvery = 10
+/** A number that peers of this build and of its predecessor both take. */
+const nextNumber = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
+
+/** Measures the bytes of a first update: to a next release, and with `--against` also from each build to the code of the other one. */
+export async function measureFirstUpdate(context: SuiteContext): Promise<void> {
+  const { only, against, runs = 1, signal, report, progress } = context
+  const names = [nextRelease, ...(against === undefined ? [] : [otherRelease])]
+  const chosen = names.filter(name => only?.test(name) ?? !context.quick)
+  if (chosen.length === 0) return
+  const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+  try {
+    progress('packing archives')
+    const builds = [install('Instar', ownClone, scratch)]
+    if (against !== undefined) builds.push(install(ofOtherBuild('Instar'), against, scratch))
+    for (const name of chosen) {
+      const samples = new Map<string, { received: number }[]>()
+      for (const build of builds) {
+        const source = name === nextRelease ? build : (builds.find(each => each !== build) ?? build)
+        const update = join(scratch, 'update')
+        writeUpdate(update, source, name === nextRelease)
+        const own = []
+        for (let run = 1; run <= runs; run++) {
+          signal.throwIfAborted()
+          progress(`${name}: ${build.subject}, run ${run}`)
+          own.push({ received: (await fetchUpdate(build, update)) / 1e6 })
+        }
+        samples.set(build.subject, own)
+      }
+      const [baselines, caseOf] = [[ofOtherBuild('Instar')], (subject: string) => `${name}: ${subject}`]
+      compare({ suite: 'spread', samples, units: { received: 'MB' }, baselines, caseOf }).forEach(report)
+    }
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** Packs the archive of a clone with that clone's own script, and unpacks it. */
+function install(subject: string, clone: string, scratch: string): Build {
+  const folder = join(scratch, subject.replace(/\W+/g, '-'))
+  mkdirSync(folder)
+  const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
+    child_process.execFileSync('tar', ['-xf', packServer(process.cwd(), [])])`
+  execFileSync(process.execPath, ['--input-type=module', '--eval', script], { cwd: folder })
+  return { subject, clone, installed: join(folder, 'instar') }
+}
+
+/** Writes the files of a build under a later number. With `isEdited`, it changes modules and bundles them again, as a release does. */
+function writeUpdate(folder: string, { clone, installed }: Build, isEdited: boolean): void {
+  rmSync(folder, { recursive: true, force: true })
+  execFileSync('cp', ['-a', installed, folder])
+  const edit = (path: string, change: (text: string) => string): void =>
+    writeFileSync(join(folder, path), change(readFileSync(join(folder, path), 'utf8')))
+  for (const path of globSync('packages/*/package.json', { cwd: folder }))
+    edit(path, text => text.replace(/"version": "[\d.]+"/, `"version": "${nextNumber}"`))
+  if (!isEdited) return
+  const modules = globSync('packages/*/dist/**/*.js', { cwd: folder }).filter(path => !path.includes('/bundled/'))
+  for (const [i, path] of modules.sort().entries())
+    if (i % editEvery === 0) edit(path, text => `${text}\nglobalThis.edit${i} = ${i}\n`)
+  const programs = ['bundler', 'cli', 'host', 'program']
+  for (const name of programs) rmSync(join(folder, 'packages', name, 'dist/bundled'), { recursive: true })
+  cpSync(join(clone, 'scripts'), join(folder, 'scripts'), { recursive: true })
+  execFileSync(process.execPath, [join(folder, 'scripts/bundle.mjs'), ...programs])
+  for (const path of ['scripts', ...globSync('packages/*/dist/bundled/*.map', { cwd: folder })])
+    rmSync(join(folder, path), { recursive: true })
+}
+
+/** Publishes an update at a peer that runs from the clone. Returns the bytes that reach an installed peer until it has the update. */
+async function fetchUpdate({ clone, installed }: Build, update: string): Promise<number> {
+  const { createLocalNetwork, runInstar } = await buildOf(clone)
+  const network = await createLocalNetwork({ classes: [join(clone, 'packages/bench/dist/fixtures/bench-class.js')] })
+  const lines = new Lines()
+  try {
+    const [publisher, receiver] = [network.addPeer('publisher'), network.addPeer('receiver')]
+    await publisher.start({ enter: (await lines.addMachine()).enter })
+    const machine = await lines.addMachine()
+    const instar = join(installed, 'packages/cli/bin/instar.js')
+    await receiver.start({ enter: machine.enter, instar, words: ['--set', 'selfUpdate=true'] })
+    await receiver.until('serves', ({ served }) => served !== undefined)
+    const before = machine.traffic().received
+    const places = ['--data', publisher.dataDirectory, '--keys', network.keysDirectory]
+    const words = [
+      '--out',
+      join(network.directory, 'out'),
+      '--schedule',
+      'manual',
+      '--yes',
+      '--no-wait',
+      '--timeout',
+      '5m'
+    ]
+    const { code, err } = await runInstar(['release', '--instar', update, ...places, ...words])
+    if (code !== 0) throw new Error(err)
+    await receiver.until('has the update', ({ versions }) => versions.some(each => each.phase === 'waiting'), 300_000)
+    return machine.traffic().received - before
+  } finally {
+    await network.stop()
+    lines.stop()
+  }
+}
