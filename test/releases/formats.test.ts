@@ -1,9 +1,9 @@
-// Instar 0.3.0 refuses unknown fields and values in these documents (§16). `fields-of-0.3.0.json` lists all that it reads. Never change
-// that file.
+// A release of Instar refuses unknown fields and values in these documents (§16). `fields-of-0.3.0.json` lists all that 0.3.0 reads, and
+// each later release has a file with its additions. Never change these files.
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, withRuntime, type Descriptor } from '@instar/core'
+import { instarVersion, isLaterRelease, seriesOf, withRuntime, type Descriptor } from '@instar/core'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { manifestSchema } from '../../packages/core/src/bundle/manifest.js'
@@ -43,14 +43,19 @@ function linesOf(schema: Schema, path: readonly string[]): string[] {
   ]
 }
 
-const ofOldest = JSON.parse(readFileSync(join(import.meta.dirname, 'fields-of-0.3.0.json'), 'utf8')) as Record<
-  string,
-  string[]
->
+const readFields = (file: string) =>
+  JSON.parse(readFileSync(join(import.meta.dirname, file), 'utf8')) as Record<string, string[]>
+const ofOldest = readFields('fields-of-0.3.0.json')
+const additions = { '0.4.0': readFields('fields-new-in-0.4.0.json') }
 
-/** Returns the fields and values that 0.3.0 does not know, and that no feature covers. */
+/** Returns the fields and values that 0.3.0 does not know, and that no feature covers. A released feature covers only what it had then. */
 function undecided(schema: z.ZodType, known: readonly Feature[], form = 'descriptor'): string[] {
-  return fieldsOf(schema).filter(line => !ofOldest[form]!.includes(line) && !known.some(each => covers(each, line)))
+  return fieldsOf(schema).filter(line => {
+    if (ofOldest[form]!.includes(line)) return false
+    const [first = seriesOf(instarVersion)] =
+      Object.entries(additions).find(([, added]) => added[form]!.includes(line)) ?? []
+    return !known.some(each => each.since === first && covers(each, line))
+  })
 }
 
 function covers({ field, value }: Feature, line: string): boolean {
@@ -79,11 +84,17 @@ test('a new field and a new value are noticed until a feature covers them', () =
     channel: z.string().optional(),
     reverts: z.literal([true, 'all']).optional()
   })
-  const channel = { field: 'channel', since: '0.3.0' }
-  const reverts = (value: RegExp) => ({ field: 'reverts', value, since: '0.3.0' })
+  const since = seriesOf(instarVersion)
+  const channel = { field: 'channel', since }
+  const reverts = (value: RegExp) => ({ field: 'reverts', value, since })
   expect(undecided(grown, features)).toEqual(['channel {type:string}', 'reverts =all'])
   expect(undecided(grown, [...features, channel, reverts(/^other$/)])).toEqual(['reverts =all'])
   expect(undecided(grown, [...features, channel, reverts(/^all$/)])).toEqual([])
+})
+
+test('a released feature does not cover a new field below it', () => {
+  const grown = z.object({ steps: z.object({ novelty: z.string() }) })
+  expect(undecided(grown, features)).toContain('steps.novelty {type:string}')
 })
 
 test('a descriptor needs the newest release among the features that it uses', () => {
