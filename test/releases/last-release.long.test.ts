@@ -3,22 +3,28 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion, isLaterRelease } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
+import { releases } from './home.js'
 import type { Installation } from './installation.js'
-import { createInstallations, currentArchive, lastRelease } from './last-release.js'
+import {
+  createInstallations,
+  currentArchive,
+  install,
+  lastRelease,
+  novelArchive,
+  releasedArchive
+} from './last-release.js'
 import { createNewerAuthor } from './newer-author.js'
 import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
-import { keepWriting, notesImage, notesProgram, tallyClass } from './services.js'
-import { archiveOf, optedIn } from './updates.js'
+import { novelty } from './novelty.js'
+import { keepWriting, notesImage, notesProgram, notesWithStep, tallyClass } from './services.js'
+import { optedIn } from './updates.js'
 
 const timeout = 2_400_000
-/** The lean archive of `archiveOf` logs its starts beside peers with such names. */
 const [a, b, c] = ['peer-1', 'peer-2', 'peer-3'] as const
 const runsPrograms = ['--allow-programs']
-/** Options that only this build knows. Replace them with each new series. */
-const novelty = { version: ['--health', 'replay:off'], setting: ['--set', 'replay=false'] }
 
 async function expectNoBans({ home }: Installation, peers: readonly string[]): Promise<void> {
   for (const peer of peers) expect(await readFile(join(home, peer, 'log'), 'utf8')).not.toContain('banned')
@@ -36,7 +42,8 @@ describe('the last release delivers this build', { timeout }, () => {
     ['a class', tallyClass],
     ['a program', notesProgram]
   ] as const)('three peers of %s lose no write through a halted and a committed update', async ([, service]) => {
-    const { last, current } = await createInstallations()
+    const { home, last, current } = await createInstallations()
+    const novel = await install(await novelArchive(), home)
     const ports = [await freePort(), await freePort(), await freePort()]
     const listening = ports.map(port => ['--http', `${port}`, ...runsPrograms])
     await service.create(last, a, [...listening[0]!, ...optedIn])
@@ -45,13 +52,13 @@ describe('the last release delivers this build', { timeout }, () => {
     await last.until(a, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
     const checkWrites = keepWriting(service, ports)
     await checkWrites()
-    const update = ['release', '--instar', await currentArchive()]
+    const update = ['release', '--instar', await novelArchive()]
 
     // This build takes writes in its trial. It refuses a version and a setting with which the last release would not start again.
     await last.sign(a, ...update, '--schedule', 'eager', '--stable', '1h', '--no-wait')
     for (const peer of [a, b]) await last.reaches(peer, 2, 'trial', instarVersion)
     await checkWrites()
-    await expect(service.patch(current, b, 3, ...novelty.version)).rejects.toThrow('still on trial')
+    await expect(service.patch(novel, b, 3, ...novelty.version)).rejects.toThrow('still on trial')
     await last.run(b, 'peer', 'stop')
     await expect(last.start(b, undefined, novelty.setting)).rejects.toThrow('may still return')
     await last.start(b)
@@ -81,10 +88,10 @@ describe('the last release delivers this build', { timeout }, () => {
   })
 
   test.for([
-    ['a class', tallyClass, []],
-    ['a program with a migration', notesProgram, ['--migrate', 'mkdir {data}/migrated']],
-    ['an image', notesImage, []]
-  ] as const)('all peers of %s take the update, also one that was away', async ([, service, migration]) => {
+    ['a class', tallyClass],
+    ['a program with a migration', notesWithStep],
+    ['an image', notesImage]
+  ] as const)('all peers of %s take the update, also one that was away', async ([, service]) => {
     const { home, last, current } = await createInstallations()
     const [away, ports] = ['peer-4', [await freePort(), await freePort(), await freePort(), await freePort()]]
     const options = ports.map(port => ['--http', `${port}`, ...runsPrograms, ...optedIn])
@@ -97,12 +104,13 @@ describe('the last release delivers this build', { timeout }, () => {
     }
     await checkAway()
     await last.run(away, 'peer', 'stop')
-    await service.patch(last, a, 2, ...migration)
+    await service.patch(last, a, 2)
     await allReach(2, 'committed', lastRelease)
 
     const update = ['release', '--instar', await currentArchive(), '--schedule', 'eager', '--no-wait']
     const plan = await current.sign(a, ...update, '--dry-run')
-    expect(plan.includes(`may change Node to ${process.versions.node}`)).toBe(service === notesProgram)
+    const { node } = await last.committed(a, 2)
+    expect(/changes? Node/.test(plan)).toBe(service === notesWithStep && node !== process.versions.node)
     await last.sign(a, ...update, '--stable', '1h')
     await allReach(3, 'trial', instarVersion)
     await last.sign(a, 'halt', '3', '--wait', '0s')
@@ -118,15 +126,15 @@ describe('the last release delivers this build', { timeout }, () => {
     await checkAway()
     expect(await readFile(join(home, away, 'log'), 'utf8')).not.toMatch(/"update","version":3,.*"trial"/)
     expect(await readFile(join(home, away, 'log'), 'utf8')).toMatch(/"update","version":4,.*"trial"/)
-    // A second run of this migration would fail.
-    expect(existsSync(join(home, away, 'state/data/migrated'))).toBe(migration.length > 0)
+    expect(existsSync(join(home, away, 'state/data/migrated'))).toBe(service === notesWithStep)
     await expectNoBans(last, [a, b, c, away])
   })
 
-  test('the first release with steps asks which of them an earlier --migrate has run', async () => {
-    const { home, last, current } = await createInstallations()
-    async function folderWith(version: number, ...steps: string[]): Promise<string> {
-      const folder = await notesFolder(last, version)
+  test('the first release with steps asks which of them a --migrate of 0.3.0 has run', async () => {
+    const { home, current } = await createInstallations()
+    const old = await install(await releasedArchive('0.3.0'), home)
+    async function folderWith(edition: number, ...steps: string[]): Promise<string> {
+      const folder = await notesFolder(current, edition)
       await mkdir(join(home, folder, 'steps'))
       for (const step of steps) {
         const script = `#!/bin/sh\necho ${step} >> "\${1:-$INSTAR_MEDIA}/ran"`
@@ -134,27 +142,34 @@ describe('the last release delivers this build', { timeout }, () => {
       }
       return folder
     }
-    await createNotes(last, a, '--volume', 'media:folder')
-    await last.start(a, undefined, optedIn)
-    await last.sign(a, 'release', await folderWith(2, '1-old'), '--migrate', './steps/1-old {media}', ...atOnce)
-    await last.sign(a, 'release', '--instar', await currentArchive(), '--stable', '1s')
-    await last.reaches(a, 3, 'committed', instarVersion)
+    await createNotes(old, a, '--volume', 'media:folder')
+    await old.start(a, undefined, optedIn)
+    await old.sign(a, 'release', await folderWith(2, '1-old'), '--migrate', './steps/1-old {media}', ...atOnce)
 
-    const release = ['release', await folderWith(4, '1-old', '2-new'), '--migrations', 'steps', ...atOnce]
+    // An update cannot skip a series. The launcher and the command of 0.3.0 stay installed.
+    const between = releases.filter(each => isLaterRelease(each, '0.3.0') && isLaterRelease(instarVersion, each))
+    for (const [i, next] of [...between, instarVersion].entries()) {
+      const archive = await (next === instarVersion ? currentArchive() : releasedArchive(next))
+      await old.sign(a, 'release', '--instar', archive, '--stable', '1s')
+      await old.reaches(a, 3 + i, 'committed', next)
+    }
+
+    const release = ['release', await folderWith(3, '1-old', '2-new'), '--migrations', 'steps', ...atOnce]
     await expect(current.sign(a, ...release)).rejects.toThrow(/Version 2 converted the data.*--had <file-of-2>=2/s)
     await current.sign(a, ...release, '--had', '1-old=2')
     const ran = () => readFile(join(home, a, 'volumes/media/data/ran'), 'utf8')
     expect(await ran()).toBe('1-old\n2-new\n')
 
     // Later releases inherit the folder and the answer.
-    await current.sign(a, 'release', await folderWith(5, '1-old', '2-new', '3-next'), ...atOnce)
+    await current.sign(a, 'release', await folderWith(4, '1-old', '2-new', '3-next'), ...atOnce)
     expect(await ran()).toBe('1-old\n2-new\n3-next\n')
   })
 })
 
 describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
   test('the plan names it, it bans no peer, obeys halts, and takes an update behind that version', async () => {
-    const { home, last, current } = await createInstallations()
+    const { home, last } = await createInstallations()
+    const current = await install(await novelArchive(), home)
     const [author, late, staying] = [a, b, c]
     await notesProgram.create(current, author)
     const port = await freePort()
@@ -178,7 +193,7 @@ describe('a member of the last release beside a version that it cannot read', { 
 
     // The trial of version 3 lasts until it is halted, and that of version 4 is short.
     await last.run(late, 'peer', 'stop')
-    const update = ['release', '--instar', await archiveOf(instarVersion), '--schedule', 'eager', '--no-wait']
+    const update = ['release', '--instar', await novelArchive(), '--schedule', 'eager', '--no-wait']
     for (const stable of ['1h', '1s']) await current.sign(author, ...update, '--stable', stable)
 
     // The returning member finds a halt for each version, in a document with data that it does not know.
@@ -292,7 +307,7 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     await createNotes(last, a, '--volume', 'media:folder')
     await last.start(a, undefined, ['--http', `${port}`])
     await notes(1, 'milk')
-    await last.sign(a, 'release', await notesFolder(last, 2), '--migrate', 'touch {media}/migrated', ...onTrial)
+    await last.sign(a, 'release', await notesFolder(last, 2), '--on-upgrade', 'touch {media}/migrated', ...onTrial)
     await last.reaches(a, 2, 'trial')
     await notes(2, 'tea')
 

@@ -1,66 +1,93 @@
-// Finds the last release of Instar, and installs it as an operator would: from its server archive.
+// Builds released versions of Instar, and installs them as an operator would: from their server archives.
 
-import { mkdtempSync } from 'node:fs'
-import { mkdir, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instarVersion, isLaterRelease, messageOf, seriesOf } from '@instar/core'
-import { afterAll } from 'vitest'
+import { afterFile } from '../after-file.js'
 import { createHome, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
+import { addNovelty } from './novelty.js'
 
 /** The predecessor of this build: the newest release of an earlier series. The vectors of this build's own series do not count. */
 export const lastRelease = releases.findLast(each => isLaterRelease(seriesOf(instarVersion), each))!
 
-const work = mkdtempSync(join(tmpdir(), 'instar-last-'))
-afterAll(() => rm(work, { recursive: true, force: true }))
-
-let installed: Promise<string> | undefined
-let packed: Promise<string> | undefined
+const fastCompression = '--use-compress-program=gzip -1'
+const made = new Map<string, Promise<string>>()
 
 /** Creates the folder of a test, with the commands of the last release and of this build. */
 export async function createInstallations() {
   const home = await createHome()
-  return {
-    home,
-    last: new Installation(await (installed ??= installLast()), home),
-    current: new Installation(clone, home)
-  }
+  return { home, last: await install(await releasedArchive(lastRelease), home), current: new Installation(clone, home) }
+}
+
+/** Returns the command of a server archive, for the test whose folder is `home`. */
+export async function install(archive: string, home: string): Promise<Installation> {
+  return new Installation(await makeOnce(archive, work => unpack(archive, work)), home)
 }
 
 /** Returns the path of this build's server archive. */
 export function currentArchive(): Promise<string> {
-  return (packed ??= pack(clone))
+  return makeOnce('current', work => pack(clone, work))
 }
 
-async function installLast(): Promise<string> {
-  const archive = await pack(process.env['INSTAR_LAST_RELEASE'] ?? (await buildLast()))
+/** Like `currentArchive`, with a field of descriptors and a setting that no release knows. */
+export function novelArchive(): Promise<string> {
+  return makeOnce('novel', async work => {
+    await addNovelty(await unpack(await currentArchive(), work))
+    await run('tar', [fastCompression, '-cf', 'novel.tgz', 'instar'], { cwd: work })
+    return join(work, 'novel.tgz')
+  })
+}
+
+/** Returns the path of a release's server archive. A variable such as `INSTAR_RELEASE_0_4_0` can name a built clone of the release. */
+export function releasedArchive(release: string): Promise<string> {
+  return makeOnce(release, async work => pack(await findOrBuild(release, work), work))
+}
+
+/** Runs `make` once for each test file, in a temporary folder that lasts as long as that file runs. */
+function makeOnce(key: string, make: (work: string) => Promise<string>): Promise<string> {
+  if (!made.has(key)) {
+    const work = mkdtemp(join(tmpdir(), 'instar-release-'))
+    made.set(key, work.then(make))
+    afterFile(async () => {
+      made.delete(key)
+      await rm(await work, { recursive: true, force: true })
+    })
+  }
+  return made.get(key)!
+}
+
+async function unpack(archive: string, work: string): Promise<string> {
   await run('tar', ['-xzf', archive], { cwd: work })
   return join(work, 'instar')
 }
 
 /** Does what `npm run pack server` does in a clone, with a faster compression. */
-async function pack(folder: string): Promise<string> {
+async function pack(folder: string, work: string): Promise<string> {
   const script = `import { packServer } from ${JSON.stringify(join(folder, 'scripts/pack-server.mjs'))}
-    console.log(packServer(process.cwd(), ['--use-compress-program=gzip -1']))`
+    console.log(packServer(process.cwd(), ['${fastCompression}']))`
   const { stdout } = await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: work })
   return join(work, stdout.trim())
 }
 
 /** A release is the commit that last wrote its vectors. Tags would not survive every copy of the repository. */
-async function buildLast(): Promise<string> {
+async function findOrBuild(release: string, work: string): Promise<string> {
+  const variable = `INSTAR_RELEASE_${release.replaceAll('.', '_')}`
+  const built = process.env[variable]
+  if (built !== undefined) return built
   const git = async (...words: string[]) => (await run('git', words, { cwd: clone })).stdout.trim()
   const folder = join(work, 'source')
   await mkdir(folder)
   try {
-    const commit = await git('log', '-1', '--format=%H', '--', join(vectors, lastRelease))
+    const commit = await git('log', '-1', '--format=%H', '--', join(vectors, release))
     if (commit === '') throw new Error('no commit has its vectors')
     // In a shallow clone, the oldest commit seems to have written every file.
     if ((await git('rev-parse', '--is-shallow-repository')) === 'true') throw new Error('the clone is shallow')
     await git('archive', '--output', `${folder}.tar`, commit)
   } catch (cause) {
-    const remedy = 'run git fetch --unshallow, or set INSTAR_LAST_RELEASE to a built clone of that release'
-    throw new Error(`Cannot find Instar ${lastRelease} (${messageOf(cause).trim()}): ${remedy}.`, { cause })
+    const remedy = `run git fetch --unshallow, or set ${variable} to a built clone of that release`
+    throw new Error(`Cannot find Instar ${release} (${messageOf(cause).trim()}): ${remedy}.`, { cause })
   }
   await run('tar', ['-xf', `${folder}.tar`], { cwd: folder })
   await run('npm', ['run', 'setup'], { cwd: folder })

@@ -1,21 +1,23 @@
-// An image that the last release has built runs as one user. Instar 0.5.0 can delete this file.
+// An image that Instar 0.3.0 has built runs as one user. Such a release can outlast any number of updates of Instar.
 
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { Author, quickly } from '../fixtures/releases.js'
 import { runs, serve, sh, writeShellImage } from '../programs/shell-image.js'
 import { options } from '../programs/stacks.js'
-import { createInstallations } from './last-release.js'
+import { createHome } from './home.js'
+import { install, releasedArchive } from './last-release.js'
 
 test(
   'the first container sets the owners after its snapshot, and a return to 0.3.0 undoes that',
   { ...options, timeout: 900_000 },
   async () => {
-    const [{ last }, author] = [await createInstallations(), await Author.with({})]
+    const old = await install(await releasedArchive('0.3.0'), await createHome())
+    const author = await Author.with({})
     const entry = '#!/bin/sh\n[ "$(id -u)" != 0 ] || exec gosu app "$0"\nchmod 700 /data; exec /start'
     await writeShellImage(author, 'one', { entry, 'bin/gosu': '#!/bin/sh\nexec su "$1" -c "$2"' }, { Cmd: ['/entry'] })
     const create = `network create --no-passphrase --keys ${author.path('keys')} --program ${author.path('one.tar')}`
-    await last.run(author.path('peer-1'), ...create.split(' '))
+    await old.run(author.path('peer-1'), ...create.split(' '))
     const peer = author.network.addPeer('first')
     await serve(peer)
     /** Appends a word as the server's user. Returns all words, and the owners that the machine sees. */

@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect, onTestFinished, vi } from 'vitest'
@@ -34,6 +35,17 @@ export const notesProgram: Service = {
     by.sign(peer, 'release', await notesFolder(by, version), ...atOnce, '--no-wait', ...words),
   write: ['/notes', { text: 'milk' }],
   countIn: answer => (answer as { id: number }).id
+}
+
+/** Each patch has the same step, which creates the folder `migrated` in the data. A second run of that step would fail. */
+export const notesWithStep: Service = {
+  ...notesProgram,
+  async patch(by, peer, version, ...words) {
+    const steps = join(by.home, await notesFolder(by, version), 'steps')
+    await mkdir(steps)
+    await writeFile(join(steps, '1-mark'), '#!/bin/sh\nmkdir "$INSTAR_DATA/migrated"', { mode: 0o755 })
+    return by.sign(peer, 'release', join(steps, '..'), '--migrations', 'steps', ...atOnce, '--no-wait', ...words)
+  }
 }
 
 export const notesImage: Service = {
