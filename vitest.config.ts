@@ -9,7 +9,7 @@ const endToEnd = 'test/*/**/*.test.ts'
 // These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
 const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 // These files take minutes, which their amount of code does not show.
-const longest = /\/(first-steps|storm|update|page|recipes|database|revert|repairs|machine-samples|corrected)\.slow\./
+const longest = /\/(storm|update|page|database|revert|machine-samples|corrected)\.slow\./
 // These files are the longest of `.ci/long`.
 const longestOfLong =
   /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases)\.long)\./
@@ -77,14 +77,15 @@ const builtModules: Plugin = {
 
 /**
  * Starts the longest files first, so that no core idles at the end of a job. Behind the known ones, it takes the amount of code as a guess.
- * Vitest counts only the file itself, so it would start a short list of long cases last.
+ * Vitest counts only the file itself, so it would start a short list of long cases last. The files of a project stay together, because
+ * a worker restarts when the project changes.
  */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const sizeOf = (path: string) =>
       longest.test(path) || longestOfLong.test(path) ? Number.MAX_SAFE_INTEGER : codeOf(path).length
-    const sized = files.map(file => ({ file, size: sizeOf(file.moduleId) }))
-    return sized.sort((a, b) => b.size - a.size).map(({ file }) => file)
+    const sized = files.map(file => ({ file, project: file.project.name, size: sizeOf(file.moduleId) }))
+    return sized.sort((a, b) => a.project.localeCompare(b.project) || b.size - a.size).map(({ file }) => file)
   }
 }
 
@@ -108,13 +109,18 @@ export default defineConfig(({ mode }) => {
     // No test mocks modules, so test files can share the loaded modules. Loading them again would take a second for each file.
     isolate: false
   }
+  // In the main job, unit tests take over the workers as the last peers end. Many tests wait for processes, sockets or the disk, so there
+  // are more workers than cores.
+  const inMainJob = ['quick', 'slow'].includes(mode) && {
+    sequence: { groupOrder: 2 },
+    maxWorkers: Math.min(availableParallelism() + 2, 8)
+  }
   const projects = [
     {
       ...timeouts(60_000),
       name: 'unit',
       include: [unit],
-      // Many slow tests wait for processes or sockets.
-      maxWorkers: availableParallelism() + (mode === 'slow' ? 1 : 0),
+      ...(inMainJob || { sequence: { groupOrder: 2 }, maxWorkers: availableParallelism() }),
       // Many tests create short-lived objects very fast. These options of V8 save about a tenth of their processor time.
       execArgv: ['--single-threaded-gc', '--min-semi-space-size=32']
     },
@@ -126,9 +132,13 @@ export default defineConfig(({ mode }) => {
       // Test networks create their keys and upgrades without starting a process for each command.
       env: { ...shared.env, INSTAR_SET_UP_IN_PROCESS: '1' },
       // These tests mostly wait for their peers, and each has a folder and ports of its own, so several files run at the same time.
-      maxWorkers: Math.min({ slow: 4, drawn: 5 }[mode] ?? 3, Math.floor(2.5 * availableParallelism()))
+      ...(inMainJob || {
+        sequence: { groupOrder: 3 },
+        maxWorkers: Math.min(mode === 'drawn' ? 5 : 3, Math.floor(2.5 * availableParallelism()))
+      })
     },
-    { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false }
+    // These come first, so that the static checks of `.ci/run` get the processor time that they leave.
+    { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false, sequence: { groupOrder: 1 } }
   ]
   if (mode === 'fast') return { test: { ...shared, ...projects[0], include: [fast], alias: sourceAliases() } }
   // The jobs build first. Other runs see an edit of these packages without a build, and coverage is measured in the sources.
@@ -143,10 +153,7 @@ export default defineConfig(({ mode }) => {
       },
       globalSetup: 'test/bundle-programs.ts',
       sequence: { sequencer: LongestFirst },
-      projects: projects.map((project, i) => ({
-        plugins,
-        test: { ...shared, ...project, sequence: { groupOrder: i + 1 } }
-      }))
+      projects: projects.map(project => ({ plugins, test: { ...shared, ...project } }))
     }
   }
 })
