@@ -2,6 +2,7 @@
 import { obstacleToOrder } from '@instar/core'
 import { obstacleOf } from '@instar/planner'
 import { expect, it } from 'vitest'
+import { startControl } from './control.js'
 import type { Step } from './steps.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
@@ -92,6 +93,16 @@ const lacksDisk = [
   { does: 'trouble', trouble: 'fullDisk' },
   { does: 'peer approve' }
 ] as const
+
+it('lets an approval name the lack of disk space that the peer finds only then', async () => {
+  const { storm, status } = await after(...lacksDisk.slice(0, -1))
+  const instar = await startControl(storm.world, 0)
+  expect(status(0).problems).toEqual([])
+  for (const line of ['peer approve 2 --now', 'peer approve 2'])
+    expect((await instar(line)).out).toMatch(/but the upgrade cannot begin yet\. .* its disk has/)
+  const { code, err } = await instar('peer approve 2 --now')
+  expect([code, err]).toEqual([2, expect.stringContaining('its disk has')])
+})
 
 it('notices freed disk space behind a closed gate', async () => {
   const { status } = await after(...lacksDisk, { does: 'halt --local' }, { does: 'trouble', trouble: undefined })

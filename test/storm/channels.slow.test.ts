@@ -7,10 +7,11 @@ import {
   routesOf,
   type Descriptor
 } from '@instar/core'
-import { obstacleOf, pendingPeersOf, planPaths } from '@instar/planner'
+import { allMembersOf, draftPromotion, obstacleOf, pendingPeersOf, planPaths } from '@instar/planner'
 import { expect, it } from 'vitest'
+import { createController, startControl } from './control.js'
 import type { Scenario, Step } from './steps.js'
-import { after, folder, promote, release } from './stories.js'
+import { after, folder, promote, release, thenMs } from './stories.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
 
@@ -66,6 +67,62 @@ it('lets a peer that has left the beta wait without blocking a fix, and takes it
   await storm.take({ does: 'promote', from: 'beta', to: 'stable', thenMs: 8 * minuteMs })
   expect(storm.transcript.join('\n')).toContain('from 3, 2')
   expect(running()).toEqual([4, 4])
+})
+
+const betaAndFix = [release({ channel: 'beta', migrates: true }), release({})]
+
+it('lets neither the operator nor the author put a stable fix on the data of a beta', async () => {
+  const { world, author, first, running } = await after(['stable', 'beta'], betaAndFix)
+  const choices = { ...author.terms({}), channel: ['beta'] }
+  await expect(draftPromotion(3, choices, author.knowledge(first))).rejects.toThrow('was not built on version 2')
+  const instar = await startControl(world, 1)
+  expect(await instar('peer policy channel stable')).toMatchObject({ code: 0 })
+  expect(world.status(world.peers[1]!).channelWait).toContain(
+    'stays at version 2 until the channel stable has caught up'
+  )
+  expect(running()).toEqual([3, 2])
+})
+
+it('plans the upgrade path and the missing steps of each channel for a final release', async () => {
+  const { world, author, first, take, had } = await after(['stable', 'beta', 'stable'], betaAndFix)
+  expect([had(), world.status(first).problems]).toEqual([[[], [1], []], []])
+  const members = allMembersOf(world.status(first))
+  await take(release({ channel: 'all', migrates: true }))
+  expect(planPaths(world.log, members)).toMatchObject([
+    { channel: 'stable', peersCount: 2, running: 3, versions: [4] },
+    { channel: 'beta', peersCount: 1, running: 2, versions: [4] }
+  ])
+  for (const words of ['runs the steps 1-step, 3-step.', 'runs the step 3-step.'])
+    expect(author.hints.join()).toContain(words)
+  expect(had()).toEqual([
+    [1, 3],
+    [1, 3],
+    [1, 3]
+  ])
+})
+
+it('asks for the base of a fix for an old line, which then moves and alerts no other peer', async () => {
+  const { world, author, first, draft, take, running, had } = await after(
+    ['stable', 'stable'],
+    [
+      release({ migrates: true }),
+      { does: 'peer policy channel', channel: 'v1', at: 1, thenMs },
+      release({ migrates: true })
+    ]
+  )
+  await expect(draft({ channel: ['v1'] })).rejects.toThrow(/built on version 3\?.*--from 2/)
+  await author.release(first, { channel: 'v1' }, { from: [{ version: 2 }] })
+  await take({ does: 'return', thenMs })
+  expect([running(), had()]).toEqual([
+    [3, 4],
+    [[1, 2], [1]]
+  ])
+  expect(world.peers.flatMap(each => world.status(each).problems)).toEqual([])
+  // Operators alert if these two differ, so a release of another channel must not count.
+  for (const [at, version] of [3, 4].entries())
+    expect(await createController(world, at).metrics()).toContain(
+      `instar_version{is="running"} ${version}\ninstar_version{is="newest"} ${version}\n`
+    )
 })
 
 it('keeps the code of an old line, but not all releases since then', async () => {

@@ -1,24 +1,128 @@
 // Stories of steps and transforms. The storm's checker watches each of them, so no step runs twice, is skipped, or meets the wrong code.
-import { canRun, previewCleanUp, sha256Hex, withRuntime, type ClassUpgrade, type Descriptor } from '@instar/core'
-import { stepPlansOf } from '@instar/planner'
+import {
+  canRun,
+  namePeers,
+  previewCleanUp,
+  sha256Hex,
+  withRuntime,
+  type ClassUpgrade,
+  type Descriptor,
+  type Program
+} from '@instar/core'
+import { stepPlansOf, type RepairOptions, type Source } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
+import { migrationsOf } from '../../packages/program/src/migrations.js'
+import type { ProgramJob } from '../../packages/program/src/program-commands.js'
+import { programOf, type StepFile } from './sources.js'
 import { after, folder, promote, release, thenMs } from './stories.js'
 import { stateOf } from './world.js'
 
+/** Starts a story whose test writes the folders and gives the answers itself. */
+async function withFolders(channels: readonly string[]) {
+  const story = await after(channels, [])
+  const { world, first, draft } = story
+  // For each peer, the commands that its upgrades start, each with the version whose files it sees.
+  const commands = world.peers.map(peer => {
+    const started: string[] = []
+    const act = peer.act.bind(peer)
+    peer.act = effect => {
+      if (effect.effect === 'switchHost')
+        for (const { words, job } of effect.plan.steps.flatMap(step => migrationsOf(step, each => each as ProgramJob)))
+          started.push(`${words.join(' ').replace('./steps/', '')} of ${job.version}`)
+      act(effect)
+    }
+    return started
+  })
+  async function publish(steps: readonly StepFile[], options: RepairOptions = {}, settings: Partial<Program> = {}) {
+    const id = world.log.length
+    const files = { any: sha256Hex(`folder ${id}`) }
+    const source: Source = {
+      entry: 'folder',
+      readProgram: async earlier => programOf({ ...earlier!, ...settings, files }, steps)
+    }
+    const { descriptor, hints } = await draft(options, [source])
+    const reads = (options.reads ?? []).flatMap(each => world.sourcesAt(each).needs)
+    world.codes.set(files.any, { id, format: 0, folder: steps })
+    world.sources.set(descriptor.version, {
+      ...world.sourcesAt(1),
+      folder: steps,
+      needs: steps.map(each => each.id),
+      reads
+    })
+    world.sign(first, descriptor)
+    world.pass(thenMs)
+    return hints.join('\n')
+  }
+  return { ...story, commands, publish }
+}
+
+const [a, b, c] = [
+  { id: 1, name: '1-a', text: 'a' },
+  { id: 2, name: '2-b', text: 'b' },
+  { id: 10, name: '10-c', text: 'c' }
+]
+const [beta, all] = [{ channel: ['beta'] }, { channel: ['all'] }]
+
 describe('a step', () => {
   it('runs once if the author releases it again after a revert on the current data', async () => {
-    const { had, asked, author } = await after(
-      ['stable', 'stable'],
-      [
-        { does: 'leave', at: 1, thenMs },
-        release({ migrates: true }),
-        { does: 'revert', on: 'current', thenMs },
-        { does: 'return', at: 1, thenMs },
-        release({ edit: 'again' })
-      ]
-    )
-    expect([had(), asked()]).toEqual([[[1], [1]], []])
+    // A peer that is left alone does not upgrade, so the story needs a third one.
+    const { had, asked, author, running } = await after(3, [
+      { does: 'leave', at: 1, thenMs },
+      release({ migrates: true }),
+      { does: 'revert', on: 'current', thenMs },
+      { does: 'return', at: 1, thenMs },
+      release({ edit: 'again' })
+    ])
+    expect([running(), had(), asked()]).toEqual([[4, 4, 4], [[1], [1], [1]], []])
     expect(author.hints.filter(each => each.includes('runs the step 1-step'))).toHaveLength(1)
+  })
+
+  it('is announced by a peer whose data keeps it after a revert, so the next plan says where it runs', async () => {
+    const { world, take, publish, commands } = await withFolders(['stable', 'stable', 'stable'])
+    const away = world.peers[1]!
+    await take({ does: 'leave', at: 1, thenMs })
+    await publish([a])
+    await take({ does: 'revert', on: 'current', thenMs }, { does: 'return', at: 1, thenMs })
+    expect(world.status(away).peers[0]?.extraSteps).toEqual(['1-a'])
+    const plan = await publish([{ ...a, text: 'mended' }])
+    expect(plan).toContain(
+      `At ${namePeers([0, 2].map(at => world.peers[at]!.id))}, the data has already had the step 1-a`
+    )
+    expect(plan).toContain(`At ${namePeers([away.id])}, this release runs the step 1-a`)
+    expect(commands).toEqual([['1-a of 2'], ['1-a of 4'], ['1-a of 2']])
+  })
+
+  it('of the other channel runs with the files of the release that joins a beta and a fix', async () => {
+    const { publish, commands } = await withFolders(['stable', 'beta'])
+    await publish([a], beta)
+    await publish([b], {}, { migrations: './steps/' })
+    await publish([a, b, c], all)
+    expect(commands).toEqual([
+      ['2-b of 3', '1-a of 4', '10-c of 4'],
+      ['1-a of 2', '2-b of 4', '10-c of 4']
+    ])
+  })
+
+  it('of a beta raises a question if a release for all channels lacks it, or has it under a second name', async () => {
+    const { publish, commands, running } = await withFolders(['stable', 'beta'])
+    await publish([a], beta)
+    await expect(publish([], all)).rejects.toMatchObject({ options: ['--reads', '2'] })
+    await publish([], { ...all, reads: [2] })
+    const renamed = [{ ...a, name: '0-a' }]
+    await expect(publish(renamed, all)).rejects.toMatchObject({ options: ['--had', '0-a=1-a'] })
+    await publish(renamed, { ...all, had: { '0-a': '1-a' } })
+    expect([running(), commands]).toEqual([
+      [4, 4],
+      [['0-a of 4'], ['1-a of 2']]
+    ])
+  })
+
+  it('never runs if the author says that all data has had it', async () => {
+    const { world, first, publish, commands } = await withFolders(['stable'])
+    world.machineOf(first).data = { version: 1, had: [a.id], old: {} }
+    await publish([a], { had: { '1-a': '1' } })
+    await publish([a, b])
+    expect(commands).toEqual([['2-b of 3']])
   })
 
   it('is mended under its name after it has failed in a promotion, and runs only where it is missing', async () => {
@@ -79,6 +183,18 @@ describe('a step', () => {
     expect(world.status(first).problems.join()).toContain('does not read the step 1-step')
     expect(running()).toEqual([3])
   })
+})
+
+it('runs --on-upgrade at a revert only if the peer has skipped that code', async () => {
+  const { take, publish, commands, running } = await withFolders(['stable', 'stable'])
+  await take({ does: 'ask', at: 1 })
+  await publish([], {}, { onUpgrade: ['./tool'] })
+  await publish([])
+  await take({ does: 'revert', on: 'current', thenMs }, { does: 'peer approve', at: 1, thenMs })
+  expect([running(), commands]).toEqual([
+    [4, 4],
+    [['./tool of 2', './tool of 3'], ['./tool of 4']]
+  ])
 })
 
 describe('a step whose file is gone', () => {

@@ -5,6 +5,7 @@ import { expect, it } from 'vitest'
 import { refuseUndeclared } from '../../packages/gateway/src/access/declared-calls.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
 import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
+import { createController } from './control.js'
 import { className } from './sources.js'
 import type { Step } from './steps.js'
 import { Storm } from './storm.js'
@@ -77,4 +78,12 @@ it('gives an ordinary member a problem for a halt only if it runs that version',
     [expect.objectContaining({ code: 'halted', version: 2 })],
     []
   ])
+})
+
+it('raises the alert for a paused roll-out only at a support member', async () => {
+  const { world } = await after(['stable', 'stable'], [{ does: 'release', change: { flaw: 'start' }, thenMs }])
+  const [support, ordinary] = [createController(world, 0), createController(world, 1, true)]
+  expect(await support.metrics()).toContain('instar_roll_out_paused{version="2"} 1')
+  expect(ordinary.rollOut(2).outcome).toBe('paused')
+  expect(await ordinary.metrics()).not.toContain('instar_roll_out_paused{')
 })

@@ -21,6 +21,24 @@ it('does not take an earlier promotion for a hotfix', async () => {
   expect([asked(), running()]).toEqual([[], [5, 4]])
 })
 
+it('asks one question after a failed beta, a fix and a repair, and then runs the mended step everywhere', async () => {
+  const { author, asked, running, had } = await after(
+    ['stable', 'stable', 'beta'],
+    [
+      release({ channel: 'beta', migrates: true, flaw: 'step' }),
+      release({}),
+      release({ channel: 'beta', edit: 'mend' }),
+      promote
+    ]
+  )
+  expect(asked()).toEqual(['--reads 3'])
+  expect(author.hints.join()).toContain('`migrations` changes from the default to "steps"')
+  expect([running(), had()]).toEqual([
+    [5, 5, 4],
+    [[1], [1], [1]]
+  ])
+})
+
 it('shows the changed settings, and warns that no peer has run the version', async () => {
   const { world, first, draft, draftPromotion } = await after(['stable'], [])
   const source: Source = {

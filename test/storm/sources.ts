@@ -60,7 +60,7 @@ export function edited(
 
 export function programOf(program: Program, folder: readonly StepFile[]): BuiltProgram {
   const steps = Object.fromEntries(folder.map(({ name, text }) => [name, sha256Hex(text).slice(0, 8)]))
-  return { program: { ...program, ...(folder.length > 0 && { migrations: 'steps' }) }, steps, bundles: [], hints: [] }
+  return { program: { ...(folder.length > 0 && { migrations: 'steps' }), ...program }, steps, bundles: [], hints: [] }
 }
 
 export function contractOf(format: number): BuiltClass['facts']['contract'] {

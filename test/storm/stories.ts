@@ -16,9 +16,10 @@ export const promote: Step = { does: 'promote', from: 'beta', to: 'stable', then
 /** A folder with the files of the release before it, and without steps. */
 export const folder: Source = { entry: 'folder', readProgram: earlier => Promise.resolve(programOf(earlier!, [])) }
 
-/** Starts one peer for each of these channels, and takes the steps. */
-export async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {
-  const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram, channels, steps: [] })
+/** Starts one peer for each of these channels, or this many peers without channels, and takes the steps. */
+export async function after(peers: readonly string[] | number, steps: readonly Step[], isProgram = true) {
+  const network = typeof peers === 'number' ? { peersCount: peers } : { peersCount: peers.length, channels: peers }
+  const storm = new Storm({ seed: 3, ...network, isProgram, steps: [] })
   const { world, author } = storm
   const first = world.peers[0]!
   const take = async (...more: readonly Step[]) => {

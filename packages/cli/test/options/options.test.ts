@@ -1,7 +1,9 @@
 import { durationWords } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
-import { parseCommand } from '../../src/options/program.js'
+import { Command } from '../../src/command.js'
+import type { Io } from '../../src/io.js'
+import { addProgramOptions, parseCommand } from '../../src/options/program.js'
 import { parseStrategy } from '../../src/options/schedule.js'
 import { healthExample, parseHealth, needsExample, parseNeeds } from '../../src/options/upgrade.js'
 import { parseDuration, parseMoment, parseVersion } from '../../src/options/values.js'
@@ -125,6 +127,12 @@ describe('a health policy', () => {
       expect(() => parseHealth(text)).toThrow(InvalidArgumentError)
     }
   )
+})
+
+it.for(['db/steps', './db/steps/', 'db//steps'])('--migrations %s names the folder db/steps', folder => {
+  const command = addProgramOptions(new Command({} as Io), 'port')
+  command.parseOptions(['--migrations', folder])
+  expect(command.opts()).toMatchObject({ migrations: 'db/steps' })
 })
 
 describe('the requirements for a machine', () => {

@@ -1,0 +1,77 @@
+// Gives a simulated peer the real control API, so that a story can run an operator's commands and read the metrics.
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { runCaptured } from '@instar/cli'
+import { instarVersion, routesOf, type Fact } from '@instar/core'
+import { CallRecord } from '@instar/gateway'
+import type { HostStats } from '@instar/host'
+import { ControlServer } from '@instar/node'
+import { createRetryCounters } from '@instar/rpc'
+import { pino } from 'pino'
+import { onTestFinished } from 'vitest'
+import { certificate } from '../../packages/core/test/claims.js'
+import { PeerController, type PeerControllerInit } from '../../packages/node/src/operator/control/peer-control.js'
+import { PeerMetrics } from '../../packages/node/src/operator/metrics/peer-metrics.js'
+import { stateOf, type World } from './world.js'
+
+const idleHost = { facades: [], calls: { running: 0, resent: 0 }, held: { calls: 0, total: 0 } }
+
+/**
+ * Creates a controller for the status, the orders, the policy and the metrics of a peer. Ten seconds pass after each order. The controller
+ * reads the real clock, so the durations in its explanations are wrong.
+ *
+ * @param isOwnOnly whether the peer is an ordinary member of a private network
+ */
+export function createController(world: World, at: number, isOwnOnly = false): PeerController {
+  const peer = world.peers[at]!
+  const init = {
+    config: { policy: {} },
+    engine: {
+      get state() {
+        return stateOf(peer)
+      },
+      input: (fact: Fact) => peer.input(fact),
+      kept: async () => world.pass(10_000)
+    },
+    reporter: { status: () => ({ ...world.status(peer), expiries: [] }) },
+    history: { signersOf: () => [], failureAt: () => undefined, movedMs: () => 0 },
+    credentials: { mindsOnlyItself: () => isOwnOnly },
+    admission: { ownAdmission: () => certificate },
+    exchange: { progress: () => new Map() },
+    faultRecord: { list: () => [] },
+    exceptions: { list: () => [] },
+    failed: {},
+    metrics: new PeerMetrics({
+      state: () => stateOf(peer),
+      routes: () => routesOf(stateOf(peer)),
+      hostStats: async () => idleHost as unknown as HostStats,
+      calls: new CallRecord({ newest: () => world.log.length, monoMs: () => 0, wallMs: () => 0 }),
+      refusals: () => [],
+      outgoing: createRetryCounters
+    })
+  }
+  return new PeerController(init as unknown as PeerControllerInit)
+}
+
+/** Serves a peer's control API until the test ends. The result runs a command line there, with a terminal if it gets an `answer`. */
+export async function startControl(world: World, at: number) {
+  const dataDirectory = await mkdtemp(join(tmpdir(), 'instar-'))
+  const server = new ControlServer({
+    control: Object.assign(createController(world, at), { names: () => ({}) }),
+    dataDirectory,
+    instar: instarVersion,
+    log: pino({ enabled: false }),
+    now: Date.now
+  })
+  await server.start()
+  onTestFinished(async () => {
+    await server.stop()
+    await rm(dataDirectory, { recursive: true })
+  })
+  return (line: string, answer?: string) =>
+    runCaptured([...line.split(' '), '--data', dataDirectory], {
+      cwd: dataDirectory,
+      ...(answer !== undefined && { canAsk: true, ask: async () => answer })
+    })
+}

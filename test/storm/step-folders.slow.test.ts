@@ -1,0 +1,62 @@
+// What `instar release` finds in a real folder of steps. The storm supplies the earlier releases.
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { writeProgramFiles } from '@instar/bundler'
+import { bundleFolderOf } from '@instar/node/control'
+import type { Knowledge } from '@instar/planner'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { buildProgramFolder } from '../../packages/cli/src/authoring/build-program.js'
+import { buildNext, type BuildOptions, type NetworkView } from '../../packages/cli/src/authoring/build-upgrade.js'
+import { programOf } from '../../packages/cli/src/authoring/program-folder.js'
+import type { Io } from '../../packages/cli/src/io.js'
+import type { ProgramSettings } from '../../packages/cli/src/options/program.js'
+import type { Author } from './author.js'
+import { after, release, thenMs } from './stories.js'
+
+let cwd: string
+
+beforeAll(async () => {
+  cwd = await mkdtemp(join(tmpdir(), 'instar-'))
+  await mkdir(join(cwd, 'app/steps'), { recursive: true })
+  for (const file of ['serve', 'steps/10-b', 'steps/2-a'])
+    await writeFile(join(cwd, 'app', file), `#!/bin/sh\n# ${file}`, { mode: 0o755 })
+})
+afterAll(() => rm(cwd, { recursive: true }))
+
+const build = (settings: ProgramSettings) =>
+  buildProgramFolder(programOf('app', { run: ['./serve', '{data}'], ...settings }), join(cwd, 'app'))
+
+/** Builds the folder as the next release. Only a refusal can be tested, because the storm has no trust documents for a proposal. */
+function tryRelease(author: Author, knowledge: Knowledge, program: ProgramSettings) {
+  const view = { ...knowledge, published: { ...knowledge.published, readProgramsAhead: () => undefined } }
+  const { nowMs, schedule, ...terms } = author.terms({})
+  const options = { ...terms, schedule: schedule.strategy, data: 'peer', program }
+  const io = { cwd, env: {}, now: () => nowMs }
+  return buildNext(['app'], view as unknown as NetworkView, options as unknown as BuildOptions, io as Io)
+}
+
+it.for(['steps', 'steps/', './steps/'])('finds the steps of --migrations %s in numeric order', async migrations => {
+  expect(Object.keys((await build({ migrations })).steps!)).toEqual(['2-a', '10-b'])
+})
+
+it('refuses a folder with steps if a revert has taken --migrations back', async () => {
+  const { author, first } = await after(
+    ['stable'],
+    [release({ migrates: true }), { does: 'revert', on: 'current', thenMs }]
+  )
+  await expect(tryRelease(author, author.knowledge(first), {})).rejects.toThrow(
+    'add --migrations steps, or --migrations none'
+  )
+})
+
+it('asks whether all data has had the steps whose files the last release had without --migrations', async () => {
+  const { world, author, first, draft } = await after(['stable'], [])
+  const built = await build({})
+  const files = built.bundles[0]!
+  await writeProgramFiles(bundleFolderOf(join(cwd, 'peer'), files.bundle), files)
+  world.sign(first, (await draft({}, [{ entry: 'app', readProgram: async () => built }])).descriptor)
+  await expect(tryRelease(author, author.knowledge(first), { migrations: 'steps' })).rejects.toMatchObject({
+    options: ['--had', '2-a=1', '--had', '10-b=1']
+  })
+})
