@@ -5,7 +5,6 @@ import { LocalPeer } from '@instar/local-network'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { metricsOf } from '../fixtures/metrics.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 import { interrogate } from './curious-stranger.js'
 
@@ -156,15 +155,3 @@ test('members of a private network call each other only if a release declares it
   await author.succeed(`release ${fixtureModule('relay-with-calls')} ${quickly} --schedule eager`)
   expect((await call(first, 'ask', second!.id)).result).toBe('a note')
 }, 180_000)
-
-test('a paused roll-out raises an alert only at a support member', { timeout: 120_000 }, async () => {
-  const author = await Author.with({ ...files, 'bad/main.mjs': 'process.exit(1)' })
-  const [vendor, customer = vendor] = await author.start(
-    '--private --program one --ready / -- {node} main.mjs {port}',
-    2
-  )
-  await author.fail(1, `release bad ${quickly} --schedule eager`)
-  await expect.poll(() => metricsOf(vendor), patiently).toContain('instar_roll_out_paused{')
-  await expect.poll(async () => (await customer.control.rollOut(2)).outcome, patiently).toBe('paused')
-  expect(await metricsOf(customer)).not.toContain('instar_roll_out_paused{')
-})

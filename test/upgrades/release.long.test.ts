@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { pauseBetweenCalls } from '../fixtures/pace.js'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
-import { files, startTotals } from './release.js'
+import { files, reach, startTotals } from './release.js'
 
 const timeout = 240_000
 
@@ -58,3 +58,42 @@ setInterval(check, 100).unref()`
     expect(await read()).toEqual(['first 150', 'first 150'])
   }
 )
+
+test(
+  'a revert keeps later writes by the reverse transform, even if the old version is retired',
+  { timeout },
+  async () => {
+    const { author, peers, read } = await startTotals(2)
+    await author.succeed(`release reversible.ts --retire-after 0s ${quickly}`)
+    await peers[0].until('has retired version 1', ({ served }) => served?.[0] === 2)
+    await http(peers[0], '/add', [7])
+    await author.succeed('peer gc')
+    await author.succeed(`revert ${quickly}`)
+    expect(await read()).toEqual(['first 157', 'first 150'])
+  }
+)
+
+test('a rollback by hand asks before it loses writes, and blocks the versions behind it', { timeout }, async () => {
+  const { author, peers, read } = await startTotals(1)
+  await author.succeed(`release move.ts --back copy ${quickly} --stable 1h --no-wait`)
+  await reach(peers[0], 2, 'trial')
+  await author.succeed(`release moved-patch.ts ${quickly} --no-wait`)
+  await author.succeed('upgrade build moved-patch.ts')
+
+  expect(await author.fail(2, 'halt --local 2')).toMatch(/does not keep all writes.*--yes/)
+  await author.fail(4, 'halt --local 2', 'n')
+  expect(await read()).toEqual(['moved 150'])
+  await author.succeed('halt --local 2', 'y')
+  await reach(peers[0], 2, 'rolledBack')
+
+  expect(await author.succeed('why')).toContain('It is blocked by version 2, which has failed here')
+  expect(await author.fail(2, 'proposal sign upgrade/proposal.json --keys keys --yes')).toContain(
+    'would wait behind it'
+  )
+  const repair = `release fixed.ts ${quickly} --stable 1h --no-wait`
+  expect(await author.fail(2, repair)).toContain('Version 2 converts the data, but this release would leave that out')
+  expect(await author.succeed(`${repair} --reads 1`)).toContain('REPAIRS versions 2, 3')
+  await reach(peers[0], 4, 'trial')
+  expect(await author.succeed('revert --yes')).toContain('the halt is enough')
+  expect(await read()).toEqual(['first 150'])
+})

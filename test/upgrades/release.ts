@@ -1,3 +1,4 @@
+import type { LocalPeer } from '@instar/local-network'
 import { expect } from 'vitest'
 import { Author, http } from '../fixtures/releases.js'
 
@@ -55,3 +56,7 @@ export async function startTotals(count: number) {
   }
   return { author, peers, read: () => Promise.all(peers.map(peer => http(peer, '/read'))) }
 }
+
+/** Waits until a version has this phase at a peer. */
+export const reach = (peer: LocalPeer, version: number, phase: string) =>
+  peer.until(phase, ({ versions }) => versions.some(each => each.version === version && each.phase === phase))
