@@ -67,7 +67,7 @@ describe("an operator's mount", () => {
 
   it('needs the sandbox', async () => {
     const job = { ...createJob('/peer'), launcher: { sandbox: undefined } }
-    await expect(assertMountsFit(job, { 'mount.a': '/a:/b' })).rejects.toThrow('mount.a needs the sandbox')
+    await expect(assertMountsFit(job, { 'mount.a': '/a:/b' })).rejects.toThrow('The mount at /b needs the sandbox')
   })
 
   it('cannot put a file over a folder of an image', async () => {
@@ -76,7 +76,7 @@ describe("an operator's mount", () => {
     const mount = (text: string, fields: Partial<ProgramPlan> = { image }) =>
       assertMountsFit(createJob(root, fields), { 'mount.a': `${root}/${text}` })
     await Promise.all([mount('folder:/etc'), mount('file:/etc/file'), mount('file:/etc', {})])
-    await expect(mount('file:/etc')).rejects.toThrow('mount.a names a file, but /etc is a folder in main')
+    await expect(mount('file:/etc')).rejects.toThrow('file is a file, but /etc is a folder in main')
   })
 })
 

@@ -82,7 +82,7 @@ describe('a program', () => {
 
   it("does not start with a mount of the peer's keys", async () => {
     const viewing = viewOfProgram({ ...createJob(root), values: { 'mount.a': `${root}/keys:/a` } }, [])
-    await expect(viewing).rejects.toThrow(/^mount.a cannot be used, because .* overlaps/)
+    await expect(viewing).rejects.toThrow(/^The mount at \/a cannot be used, because .* overlaps/)
     await expect(viewing).rejects.toHaveProperty('code', 'ProcessNotStarted')
   })
 
