@@ -61,8 +61,8 @@ function sourceAliases() {
 }
 
 /**
- * Gives a test the built module when it imports a source file of a package that only computes. In a source file, vitest turns each use of
- * an imported name into a call, which makes the simulations 1.5 to 2 times as costly.
+ * Gives a test the built module when it imports a source file of a package. Vitest would transform that file, and evaluate it beside
+ * the built one. It also turns each use of an imported name into a call, which makes the simulations 1.5 to 2 times as costly.
  */
 const builtModules: Plugin = {
   name: 'built-modules',
@@ -70,8 +70,8 @@ const builtModules: Plugin = {
   resolveId(id, importer) {
     if (importer === undefined || !id.startsWith('.')) return undefined
     const path = join(dirname(importer), id)
-    const built = path.replace(/(packages\/(?:core|scheduler|signer))\/src(\/.*\.js)$/, '$1/dist$2')
-    return built === path ? undefined : built
+    const built = path.replace(/(packages\/[\w-]+)\/src(\/.*\.js)$/, '$1/dist$2')
+    return built !== path && existsSync(built) ? built : undefined
   }
 }
 
@@ -141,7 +141,7 @@ export default defineConfig(({ mode }) => {
     { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false, sequence: { groupOrder: 1 } }
   ]
   if (mode === 'fast') return { test: { ...shared, ...projects[0], include: [fast], alias: sourceAliases() } }
-  // The jobs build first. Other runs see an edit of these packages without a build, and coverage is measured in the sources.
+  // The jobs build first. Other runs see an edit of a test's own package without a build, and coverage is measured in the sources.
   const plugins = (isLarge || mode in jobs) && !process.argv.includes('--coverage') ? [builtModules] : []
   return {
     test: {

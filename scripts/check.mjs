@@ -16,6 +16,7 @@ const checks = {
   unused: ['knip', '--no-progress', '--no-config-hints'],
   format: ['oxfmt', '--check'],
   published: ['node', 'scripts/check-published.mjs'],
+  reference: ['node', 'scripts/write-reference.mjs', '--check'],
   pins: ['node', 'scripts/check-pins.mjs'],
   'test-files': ['node', 'scripts/check-test-files.mjs'],
   shards: ['node', 'scripts/shards.mjs', 'check']

@@ -1,6 +1,5 @@
-// These tests keep the links, the citations and the generated pages of the documentation in order.
+// These tests keep the links and the citations of the documentation in order.
 
-import { spawnSync } from 'node:child_process'
 import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { phases } from '@instar/core'
@@ -98,15 +97,6 @@ describe('citations', () => {
       expect(read('docs/internals/protocol/README.md')).toContain(`#${anchor})`)
     for (const name of decisions) expect(read('docs/internals/decisions/README.md')).toContain(`(${name})`)
   })
-})
-
-test('the generated pages on commands, errors and limits are current', () => {
-  const result = spawnSync(process.execPath, ['scripts/write-reference.mjs', '--check'], {
-    cwd: root,
-    encoding: 'utf8'
-  })
-  expect(result.stderr).toBe('')
-  expect(result.status).toBe(0)
 })
 
 test('the table of phases has every phase, in order', () => {

@@ -1,14 +1,10 @@
 // These tests compare the pages for authors and operators with the code that they quote.
 
-import { spawnSync } from 'node:child_process'
-import { globSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { globSync } from 'node:fs'
 import { defaultTiming } from '@instar/core'
 import { expect, test } from 'vitest'
+import { root, read, guides } from './guides.js'
 
-const root = join(import.meta.dirname, '../..')
-const read = (path: string): string => readFileSync(join(root, path), 'utf8')
-const guides = globSync('docs/{start,concepts,authoring,operating,reference}/*.md', { cwd: root })
 const sources = globSync('packages/*/src/**/*.ts', { cwd: root }).map(read).join('\n').toLowerCase()
 
 test('the index links to every page', () => {
@@ -31,14 +27,6 @@ test('the code in the guides compiles: each excerpt is in the file that it names
     for (const part of withoutDocstrings(code).split(/^\s*\/\/ …\n/m))
       expect(withoutDocstrings(read(path))).toContain(part.trim())
   }
-})
-
-test('the templates and the files that the guides quote run under plain Node', () => {
-  const quoted = guides.flatMap(page => read(page).match(/(?<=^```ts\n\/\/ )(packages|test)\/\S+/gm) ?? [])
-  const files = [...quoted, ...globSync('packages/cli/src/skeleton/*.ts', { cwd: root })]
-  const script = files.map(file => `await import('./${file}')`).join('\n')
-  const ran = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: root, encoding: 'utf8' })
-  expect(ran).toMatchObject({ status: 0, stderr: '' })
 })
 
 test('the README shows the commands of the Gitea recipe', () => {
