@@ -9,7 +9,7 @@ const endToEnd = 'test/*/**/*.test.ts'
 // These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
 const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 // These files take minutes, which their amount of code does not show.
-const longest = /\/(storm|update|page|database|revert|machine-samples|corrected)\.slow\./
+const longest = /\/(storm|update|page|database|machine-samples)\.slow\./
 // These files are the longest of `.ci/long`.
 const longestOfLong =
   /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases)\.long)\./

@@ -13,7 +13,7 @@ const root = resolve(process.argv[2] ?? home)
 const find = patterns =>
   globSync(patterns, {
     cwd: root,
-    exclude: path => /(^|\/)(node_modules|dist|\.git|\.turbo)(\/|$)/.test(String(path))
+    exclude: path => /(^|\/)(node_modules|dist|\.cache|\.git|\.turbo)(\/|$)/.test(String(path))
   }).sort()
 
 const present = find('**/*.{test,spec}.{ts,mts,cts,tsx,js,mjs,cjs}')

@@ -6,7 +6,7 @@ import type { HostPlan } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { descendantsOf } from '@instar/sandbox'
 import { expect, onTestFinished } from 'vitest'
-import { plansOf, subjects, type Driven } from './subjects.js'
+import { plansOf, type subjects, type Driven } from './subjects.js'
 
 /** The answers of both versions while the count is 7. */
 export const seven = { 1: [7, 1], 2: [700, 2] } as Record<number, unknown>

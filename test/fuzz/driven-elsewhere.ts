@@ -1,5 +1,5 @@
 const opens = 'opens a file or folder of this peer; the fuzzer tests the decoder of its content'
-const ownLog = "LevelDB's own log and manifest, in this peer's state: level-log.test.ts truncates and changes them"
+const ownLog = "LevelDB's own log and manifest, in this peer's state: the tests of `disk` truncate and change them"
 const noBytes = 'evaluates known values; reads no bytes'
 const verified = 'compares documents that are already verified'
 

@@ -41,7 +41,9 @@ test('a second run needs only the files that have not passed, and the verdict co
   await runTests('good.test', 'bad.test', 'unhandled.test')
   expect(await verdict()).toEqual({
     code: 1,
-    output: expect.stringMatching(/^failed: bad.*\nfailed: unhandled.*\nFAILED: 1 of 4 .* not finished: 1\. Repeat/)
+    output: expect.stringMatching(
+      /^failed: bad.*\nfailed: unhandled.*\nFAILED: 1 of 4 .* not finished: 1\. Repeat/
+    ) as string
   })
   const pending = (await ask(`pending ${Object.keys(bodies).join(' ')}`)).split('\n')
   expect(pending).toEqual(['bad.test.js', 'unhandled.test.js', 'late.test.js'])
@@ -56,7 +58,10 @@ test('a second run needs only the files that have not passed, and the verdict co
 test('a result does not count if the clone has changed during the run', async () => {
   const { runTests, verdict } = await createClone({ 'edits.test.js': `fs.writeFileSync('source', 'two')` })
   expect(await runTests()).toMatchObject({ code: 0 })
-  expect(await verdict()).toEqual({ code: 1, output: expect.stringMatching(/^UNFINISHED: 0 of 1 .* has changed/) })
+  expect(await verdict()).toEqual({
+    code: 1,
+    output: expect.stringMatching(/^UNFINISHED: 0 of 1 .* has changed/) as string
+  })
 })
 
 test('each content and mode has its own record, and so has a run that may skip tests', async () => {

@@ -13,7 +13,8 @@ const fetchesOurName = new RegExp(`${fetching}${otherWords} +(?:--package=)?${ou
 test('no page, message or script contains a command that fetches Instar from a registry', () => {
   const patterns = [
     '*.md',
-    '{.ci,bin,findings,scripts}/*',
+    '{.ci,bin,findings}/*',
+    'scripts/**/*.*',
     'docs/**/*.*',
     'packages/*/*.md',
     'packages/*/{bin,src}/**/*.*'

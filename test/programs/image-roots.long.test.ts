@@ -1,12 +1,13 @@
 // Images on unusual machines, and after faults.
 
-import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { mkdirSync, readFileSync, symlinkSync, readdirSync } from 'node:fs'
 import { descendantsOf, readProc } from '@instar/sandbox'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { asOrdinaryUser, giveToOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { asOrdinaryUser, giveToOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { Author, quickly } from '../fixtures/releases.js'
+import type { Layer } from '../fixtures/images.js'
 import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
 
 const patience = { timeout: 60_000 }
@@ -121,4 +122,27 @@ test('the writes to an unchanged image follow its state through a rollback, a ki
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
   await serve(peer)
   expect(await sh(peer, look)).toBe('one\nnote\nold')
+})
+
+test('a script that leaves root runs as its user, and links in an image lead nowhere outside', options, async () => {
+  const author = await Author.with({})
+  const outside = author.path('outside')
+  mkdirSync(outside)
+  const files: Layer = {
+    entry: '#!/bin/sh -e\nchown app /data /srv\nexec su app -c "$1"',
+    'etc/hosts': { type: 'symlink', linkname: `${outside}/hosts` },
+    'etc/resolv.conf': { type: 'symlink', linkname: `../../../../../..${outside}/resolver/file` }
+  }
+  await writeShellImage(author, 'one', files, { Entrypoint: ['/entry'] })
+  await author.succeed('network create --no-passphrase --program one.tar')
+  const peer = author.network.addPeer('first')
+  await startAsOrdinaryUser(peer, { words: ['--set', 'sandbox=false'] })
+  await expect
+    .poll(() => author.succeed('status'), patience)
+    .toMatch(/runs\s+an\s+image,\s+but\s+this\s+peer\s+has\s+no\s+sandbox/)
+  await peer.stop()
+
+  await serve(peer, '--set', 'sandbox=')
+  expect(await sh(peer, 'id -un; grep -c main /etc/hosts')).toBe('app\n1')
+  expect(readdirSync(outside)).toEqual([])
 })

@@ -1,9 +1,6 @@
 // Real peers of an ordinary user run an image.
 
-import { mkdirSync, readdirSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import type { Layer } from '../fixtures/images.js'
-import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { Author } from '../fixtures/releases.js'
 import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
 
@@ -37,27 +34,4 @@ test('an image upgrades and rolls back at two peers, with its writes outside the
     await runs(peer, 1)
     expect(await sh(peer, look)).toBe('one\nnote\nroot\nvolume')
   }
-})
-
-test('a script that leaves root runs as its user, and links in an image lead nowhere outside', options, async () => {
-  const author = await Author.with({})
-  const outside = author.path('outside')
-  mkdirSync(outside)
-  const files: Layer = {
-    entry: '#!/bin/sh -e\nchown app /data /srv\nexec su app -c "$1"',
-    'etc/hosts': { type: 'symlink', linkname: `${outside}/hosts` },
-    'etc/resolv.conf': { type: 'symlink', linkname: `../../../../../..${outside}/resolver/file` }
-  }
-  await writeShellImage(author, 'one', files, { Entrypoint: ['/entry'] })
-  await author.succeed('network create --no-passphrase --program one.tar')
-  const peer = author.network.addPeer('first')
-  await startAsOrdinaryUser(peer, { words: ['--set', 'sandbox=false'] })
-  await expect
-    .poll(() => author.succeed('status'), patience)
-    .toMatch(/runs\s+an\s+image,\s+but\s+this\s+peer\s+has\s+no\s+sandbox/)
-  await peer.stop()
-
-  await serve(peer, '--set', 'sandbox=')
-  expect(await sh(peer, 'id -un; grep -c main /etc/hosts')).toBe('app\n1')
-  expect(readdirSync(outside)).toEqual([])
 })

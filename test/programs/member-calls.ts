@@ -3,8 +3,6 @@ import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import type { ProgramMember } from '@instar/program'
 
-export const prices = join(import.meta.dirname, '../../packages/examples/src/prices')
-
 export async function membersAt(peer: LocalPeer): Promise<ProgramMember[]> {
   return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]
 }

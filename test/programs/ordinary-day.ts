@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
-import { Author } from '../fixtures/releases.js'
+import type { Author } from '../fixtures/releases.js'
 import { patience } from './stacks.js'
 
 /** Runs a line of the shell, which has the real `instar`. Its input stays open. */

@@ -285,3 +285,21 @@ test(
     expect(await warnings(peer)).not.toContain('did not overlap')
   }
 )
+
+test('an open page keeps only the old server, and the status says so', { timeout: 240_000 }, async () => {
+  const filesOf = (name: string) => ({
+    [`${name}/main.mjs`]: server(name),
+    [`${name}/worker.mjs`]: `process.title = 'is worker-${name}'; setInterval(Date, 1e6)`
+  })
+  const module = `import { defineContract, defineProgram } from '@instar/simulator-runtime'
+    export default defineProgram(defineContract('Site', {}), { files: 'one', run: ['{node}', 'main.mjs'], processes: { worker: { run: ['{node}', 'worker.mjs'] } } })`
+  const author = await Author.with({ ...filesOf('one'), ...filesOf('two'), 'site.ts': module })
+  const [peer] = await author.start('--class site.ts', 1, '--allow-programs')
+  await expect.poll(() => isRunning(peer, 'worker-one'), patience).toBe(true)
+  const socket = await openWebSocket(peer)
+  await author.succeed('release two --overlap --yes --stable 1h --no-wait')
+  await runs(peer, 2)
+  await hasEnded(peer, 'worker-one')
+  expect(await ask(socket)).toBe('one')
+  expect((await peer.status()).warnings?.join()).toMatch(/Version 1 still finishes.*processes: main\./)
+})

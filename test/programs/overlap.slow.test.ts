@@ -1,7 +1,7 @@
 import { readFileSync, rmSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { Author, http } from '../fixtures/releases.js'
-import { ask, beginUpload, hasEnded, isRunning, keepCalling, openWebSocket, patience, post, server } from './overlap.js'
+import { ask, beginUpload, hasEnded, keepCalling, openWebSocket, patience, post, server } from './overlap.js'
 import { runs } from './shell-image.js'
 
 /** Notes its run, and then waits until the test deletes the file `busy`. */
@@ -41,22 +41,4 @@ test('releases overlap in both directions, and running work ends where it began'
   await hasEnded(peer, 'two')
   expect(await callers.stop()).toEqual(['one', 'two', 'one'])
   expect(ran()).toBe('once')
-})
-
-test('an open page keeps only the old server, and the status says so', { timeout: 240_000 }, async () => {
-  const filesOf = (name: string) => ({
-    [`${name}/main.mjs`]: server(name),
-    [`${name}/worker.mjs`]: `process.title = 'is worker-${name}'; setInterval(Date, 1e6)`
-  })
-  const module = `import { defineContract, defineProgram } from '@instar/simulator-runtime'
-    export default defineProgram(defineContract('Site', {}), { files: 'one', run: ['{node}', 'main.mjs'], processes: { worker: { run: ['{node}', 'worker.mjs'] } } })`
-  const author = await Author.with({ ...filesOf('one'), ...filesOf('two'), 'site.ts': module })
-  const [peer] = await author.start('--class site.ts', 1, '--allow-programs')
-  await expect.poll(() => isRunning(peer, 'worker-one'), patience).toBe(true)
-  const socket = await openWebSocket(peer)
-  await author.succeed('release two --overlap --yes --stable 1h --no-wait')
-  await runs(peer, 2)
-  await hasEnded(peer, 'worker-one')
-  expect(await ask(socket)).toBe('one')
-  expect((await peer.status()).warnings?.join()).toMatch(/Version 1 still finishes.*processes: main\./)
 })

@@ -67,3 +67,6 @@ export function offeredLine(refusal: string): string {
     .trim()
     .replace(/^instar /, '')
 }
+
+export const options = { timeout: 300_000 }
+export const words = ['--http', '0']

@@ -91,3 +91,16 @@ test('no peer waits for one that was declared gone, and that peer takes part aga
   for (const peer of [first, second]) await countsAt(peer, away, true)
   expect((await first.status()).admission.excluded).toEqual([])
 })
+
+test('a published invitation admits any number of peers for 90 days, and its revocation excludes them all', async () => {
+  await create()
+  const [first] = (await network.startPeers(['first'])) as [LocalPeer]
+  const [{ ticket, serial, expires } = {}] = await instar(first, 'ticket', '--expires', '90d')
+  expect(Date.parse(String(expires))).toBeGreaterThan(Date.now() + 89 * 86_400_000)
+  const guests = await Promise.all(['one', 'two'].map(name => joinWith(name, String(ticket))))
+  for (const guest of guests) await countsAt(first, guest, true)
+  await network.upgrade(first, { modules: [intSetModule(2)], stable: '0s' })
+  for (const guest of guests) await guest.until('commits version 2', ({ floor }) => floor === 2)
+  await instar(first, 'member', 'revoke', String(serial), '--yes', '--out', `${network.directory}/revocation.json`)
+  for (const guest of guests) await countsAt(first, guest, false)
+})

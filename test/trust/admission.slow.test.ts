@@ -3,7 +3,6 @@ import { intSet } from '@instar/examples'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { network } from '../fixtures/network.js'
-import { intSetModule } from '../fixtures/modules.js'
 import { countsAt, create, instar, joinWith, shortName } from './admission.js'
 
 test('a network admits its first peer and those with an invitation; other peers can join and serve, but influence upgrades only once admitted', async () => {
@@ -39,17 +38,4 @@ test('a network admits its first peer and those with an invitation; other peers 
     )
   )
   expect(await instar(first, 'member', 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])
-})
-
-test('a published invitation admits any number of peers for 90 days, and its revocation excludes them all', async () => {
-  await create()
-  const [first] = (await network.startPeers(['first'])) as [LocalPeer]
-  const [{ ticket, serial, expires } = {}] = await instar(first, 'ticket', '--expires', '90d')
-  expect(Date.parse(String(expires))).toBeGreaterThan(Date.now() + 89 * 86_400_000)
-  const guests = await Promise.all(['one', 'two'].map(name => joinWith(name, String(ticket))))
-  for (const guest of guests) await countsAt(first, guest, true)
-  await network.upgrade(first, { modules: [intSetModule(2)], stable: '0s' })
-  for (const guest of guests) await guest.until('commits version 2', ({ floor }) => floor === 2)
-  await instar(first, 'member', 'revoke', String(serial), '--yes', '--out', `${network.directory}/revocation.json`)
-  for (const guest of guests) await countsAt(first, guest, false)
 })

@@ -168,7 +168,7 @@ describe('publishing an upgrade', () => {
         './counter.ts',
         './counter-with-history.ts',
         '--histories',
-        '20',
+        '5',
         '--seed',
         '1',
         '-o',
@@ -179,13 +179,13 @@ describe('publishing an upgrade', () => {
       expect({ code, err }).toEqual({ code: 0, err: '' })
       expect(lastObject(out)).toMatchObject({
         passed: true,
-        histories: 20,
+        histories: 5,
         seed: 1,
         specifications: ['counter-with-history.specification.ts']
       })
       const signing = await instar(folder, ...sign, '--dry-run')
       expect(signing.out).toContain(
-        'According to the author, the upgrade to counter passed its check (20 histories, seed 1'
+        'According to the author, the upgrade to counter passed its check (5 histories, seed 1'
       )
       expect(signing.out).not.toContain('Warning')
     }

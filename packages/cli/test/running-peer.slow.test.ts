@@ -5,11 +5,11 @@ import { createInterface } from 'node:readline'
 import { CallError } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { runCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instarHere } from './in-process.js'
 import { instarOn, objectsOf, startInstar } from './instar.js'
 
-const instar = (cwd: string, ...args: readonly string[]) => instarHere(cwd, args)
+const instar = (cwd: string, ...args: readonly string[]) => runCaptured(args, { cwd })
 
 let folder: string
 let peer: FakePeer

@@ -4,6 +4,10 @@ import { join } from 'node:path'
 import { checkUpgrade, describeReport, type CheckBudget, type CheckReport } from '@instar/check'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { draw } from '../../../test/draw.js'
+import upgrade from '../src/store/causal-store.js'
+import specification from '../src/store/causal-store.specification.js'
+import first from '../src/store/store.js'
+import thinCopies from '../src/store/thin-copies.js'
 
 // The author of these mistakes had seen neither the checker nor the store's specification. Each replaces a text in one file of the store.
 const mistakes = JSON.parse(await readFile(join(import.meta.dirname, 'store-mistakes.json'), 'utf8')) as ReadonlyArray<
@@ -43,4 +47,17 @@ describe('upgrade check', { timeout: 600_000 }, () => {
       expect(['answer', 'rest', 'type', 'specification'], describeReport(report)).toContain(report.failure?.kind)
     }
   )
+})
+
+describe('upgrade check', { timeout: 180_000 }, () => {
+  it('finds the bad patch of the demo, which no client notices', async () => {
+    const specifications = [specification]
+    const report = await checkUpgrade({
+      versions: [first, upgrade, thinCopies],
+      specifications,
+      seed: 1,
+      budget: { histories: 16 }
+    })
+    expect(report.failure?.transcript, describeReport(report)).toMatch(/→ +\w+ calls \w+: v2\.merge\(.*InvalidInput/)
+  })
 })

@@ -3,7 +3,6 @@ import { readdir } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
 import type { Checked, Mistake } from './mistake.js'
 import { draw } from '../../../../test/draw.js'
-import { budget } from '../../../../test/property-budget.js'
 
 const folder = new URL('mistakes/', import.meta.url)
 const files = (await readdir(folder)).filter(each => each.endsWith('.ts')).sort()
@@ -14,15 +13,8 @@ async function load(file: string): Promise<Mistake> {
   return mistake
 }
 
-/** The mistakes that need no special arguments, state or clock. The others take longer to find. */
-const plain = mistakes.filter(each => each.needs === undefined)
 const kindOf = ({ found }: Mistake) => [found.kind].flat()[0]
-
-/** The normal budget checks one plain mistake for each kind of finding. */
-const selected = budget(
-  plain.filter(mistake => mistake === plain.find(each => kindOf(each) === kindOf(mistake))),
-  draw('planted mistakes', mistakes, kindOf, each => each.needs)
-)
+const selected = draw('planted mistakes', mistakes, kindOf, each => each.needs)
 
 /** With the default time limit, the result would depend on the speed of the machine. */
 const timeMs = 600_000

@@ -8,8 +8,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import { Journal } from '../../src/storage/journal.js'
 
-// Changes single bits in the files of a data directory, and then opens it. The state of the service has its own tests: level-table.test.ts
-// and level-log.test.ts in the simulator runtime.
+// Changes single bits in the files of a data directory, and then opens it. The state of the service has its own tests, in
+// packages/disk/test/level.
 
 let folder: string
 let written: string

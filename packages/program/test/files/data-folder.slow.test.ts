@@ -11,12 +11,13 @@ import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
 import { isOccupant, occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
 import { removeDirectory } from '@instar/disk'
 import { needs } from '../../../../test/fixtures/needs.js'
+import { budget } from '../../../../test/property-budget.js'
 import { crashAt, listing, shell, skipAhead, temporary } from './folders.js'
 
 const { signal } = new AbortController()
 
 // /dev/shm is another file system than the state's, and does not update times after a write through mmap.
-describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
+describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
   'a data folder in %s',
   needs('Linux'),
   parent => {

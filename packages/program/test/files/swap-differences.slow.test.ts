@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { randomOf, seed } from '../../../../test/draw.js'
 import { needs } from '../../../../test/fixtures/needs.js'
+import { budget } from '../../../../test/property-budget.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { dataFolderOf } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
@@ -37,63 +38,67 @@ const changes = [
 ]
 
 // /dev/shm is another file system than that of the snapshots, and its times prove nothing.
-describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))('with data in %s', needs('Linux'), parent => {
-  const create = () => States.create(temporary(tmpdir()), start, temporary(parent))
+describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
+  'with data in %s',
+  needs('Linux'),
+  parent => {
+    const create = () => States.create(temporary(tmpdir()), start, temporary(parent))
 
-  it('snapshots share unchanged files, which count once and never change', async () => {
-    const states = await create()
-    states.run(trial)
-    await states.release()
-    const names = (path: string) => statSync(join(directoryOf(states.state, 's3'), path)).nlink
-    expect(['one', 'two', 'b/twin'].map(names)).toEqual([1, 4, 2])
-    expect((await folder.sizesOfSnapshots(states.state, ['s2', 's1']))[1]).toBe(0)
-    await states.checkAll()
-  })
+    it('snapshots share unchanged files, which count once and never change', async () => {
+      const states = await create()
+      states.run(trial)
+      await states.release()
+      const names = (path: string) => statSync(join(directoryOf(states.state, 's3'), path)).nlink
+      expect(['one', 'two', 'b/twin'].map(names)).toEqual([1, 4, 2])
+      expect((await folder.sizesOfSnapshots(states.state, ['s2', 's1']))[1]).toBe(0)
+      await states.checkAll()
+    })
 
-  it('the newest snapshot stays as the base, until there is a newer one', needs('root'), async () => {
-    const disk = temporary(tmpdir())
-    const mounted = await mountSmallDisk(disk, 8)
-    onTestFinished(() => mounted.unmount())
-    const states = await States.create(disk, start, temporary(parent))
-    await deleteOtherDirectories(states.state, new Set(), signal)
-    await states.release()
-    expect(statSync(join(states.state, 'base/two')).nlink).toBe(2)
-    await maybeDeleteBase(states.state)
-    expect(existsSync(join(states.state, 'base'))).toBe(false)
-  })
+    it('the newest snapshot stays as the base, until there is a newer one', needs('root'), async () => {
+      const disk = temporary(tmpdir())
+      const mounted = await mountSmallDisk(disk, 8)
+      onTestFinished(() => mounted.unmount())
+      const states = await States.create(disk, start, temporary(parent))
+      await deleteOtherDirectories(states.state, new Set(), signal)
+      await states.release()
+      expect(statSync(join(states.state, 'base/two')).nlink).toBe(2)
+      await maybeDeleteBase(states.state)
+      expect(existsSync(join(states.state, 'base'))).toBe(false)
+    })
 
-  it(`random changes, releases, rollbacks and cleanups keep every state (seed ${seed})`, async () => {
-    // With it, the peer relies on all marks. Each change takes longer than a tick of the clock.
-    skipAhead()
-    for (let run = 0; run < Number(process.env['INSTAR_SNAPSHOT_RUNS'] ?? 3); run++) {
-      const [states, random] = [await create(), randomOf(`${parent} ${run}`)]
-      const pick = <T>(list: readonly T[]): T => list[Math.floor(random() * list.length)]!
-      const change = () =>
-        states.run(
-          `set +e; exec 2>&-; n=${pick([1, 2, 3])} p=${pick(paths)} q=${pick(paths)}; sleep 0.01; ${pick(changes)}; :`
-        )
-      const goBack = async (isKept: boolean) => {
-        const space = pick([...states.kept.keys()].filter(each => each !== states.current))
-        if (random() < 0.5) await folder.prepareReturn(states.state, space, signal, openFiles).then(change)
-        if (isKept) states.note()
-        else states.kept.delete(states.current)
-        await states.enter(space, `in run ${run}`)
+    it(`random changes, releases, rollbacks and cleanups keep every state (seed ${seed})`, async () => {
+      // With it, the peer relies on all marks. Each change takes longer than a tick of the clock.
+      skipAhead()
+      for (let run = 0; run < Number(process.env['INSTAR_SNAPSHOT_RUNS'] ?? 3); run++) {
+        const [states, random] = [await create(), randomOf(`${parent} ${run}`)]
+        const pick = <T>(list: readonly T[]): T => list[Math.floor(random() * list.length)]!
+        const change = () =>
+          states.run(
+            `set +e; exec 2>&-; n=${pick([1, 2, 3])} p=${pick(paths)} q=${pick(paths)}; sleep 0.01; ${pick(changes)}; :`
+          )
+        const goBack = async (isKept: boolean) => {
+          const space = pick([...states.kept.keys()].filter(each => each !== states.current))
+          if (random() < 0.5) await folder.prepareReturn(states.state, space, signal, openFiles).then(change)
+          if (isKept) states.note()
+          else states.kept.delete(states.current)
+          await states.enter(space, `in run ${run}`)
+        }
+        const cleanUp = async () => {
+          states.kept.delete(pick([...states.kept.keys()]))
+          await deleteOtherDirectories(states.state, new Set(states.kept.keys()), signal)
+        }
+        const forget = () => remember(states.state, states.state, [])
+        const steps = [change, change, change, change, () => states.prepare(), () => states.release(), cleanUp, forget]
+        for (let step = 0; step < 50; step++)
+          await (states.kept.size < 2
+            ? states.release()
+            : pick<() => unknown>([...steps, () => goBack(true), () => goBack(false)])())
+        states.note()
+        await states.checkAll(`in run ${run}`)
       }
-      const cleanUp = async () => {
-        states.kept.delete(pick([...states.kept.keys()]))
-        await deleteOtherDirectories(states.state, new Set(states.kept.keys()), signal)
-      }
-      const forget = () => remember(states.state, states.state, [])
-      const steps = [change, change, change, change, () => states.prepare(), () => states.release(), cleanUp, forget]
-      for (let step = 0; step < 50; step++)
-        await (states.kept.size < 2
-          ? states.release()
-          : pick<() => unknown>([...steps, () => goBack(true), () => goBack(false)])())
-      states.note()
-      await states.checkAll(`in run ${run}`)
-    }
-  }, 600_000)
-})
+    }, 600_000)
+  }
+)
 
 describe('a rollback', needs('root', 'e2fsprogs', 'loop devices'), () => {
   it('works on a full disk, or moves nothing', async () => {

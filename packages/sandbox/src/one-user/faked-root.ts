@@ -1,4 +1,4 @@
-// An image of a release that Instar 0.3.0 has built runs as one user, under a second bubblewrap. Instar 0.5.0 can delete this folder.
+// An image of a release that Instar 0.3.0 has built runs as one user, under a second bubblewrap.
 
 import { resolveInRoot, rootPath, type ImageRoot } from '../images/image-root.js'
 
