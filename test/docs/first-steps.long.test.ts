@@ -1,3 +1,5 @@
+// These tests follow a new user's first steps in an empty folder, using a real shell and the machine's Node and npm. npm installs
+// third-party packages from its cache or registry. The `@instar/…` scope points to a local server, which must receive no requests.
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'

@@ -1,3 +1,5 @@
+// The contract of `Driver`, with a fault at each stage of a switch.
+
 import { cpSync, mkdtempSync, readdirSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

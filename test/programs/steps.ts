@@ -3,6 +3,9 @@ import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { Author, http, quickly } from '../fixtures/releases.js'
 
+export const options = { timeout: 300_000 }
+/** The options with which a peer restarts. */
+export const words = ['--http', '0']
 export const fast = `${quickly} --schedule eager`
 
 const server = (name: string): string => `
@@ -67,6 +70,3 @@ export function offeredLine(refusal: string): string {
     .trim()
     .replace(/^instar /, '')
 }
-
-export const options = { timeout: 300_000 }
-export const words = ['--http', '0']

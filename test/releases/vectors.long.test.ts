@@ -1,4 +1,4 @@
-// This build writes vectors too, so that their tests also cover a format that is not released yet.
+// Reads the vectors of the earlier releases. This build writes vectors too, so that the tests also cover a format that is not released yet.
 
 import { mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'

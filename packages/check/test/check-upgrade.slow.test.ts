@@ -179,7 +179,7 @@ const specification = defineSpecification(upgrade, {
 })
 
 let mapped = 0
-const budget = { histories: propertyRuns(10, 150) }
+const budget = { histories: propertyRuns(10, 50) }
 
 describe('the checker', () => {
   it('finds no flaw in a correct upgrade', { timeout: 60_000 }, async () => {

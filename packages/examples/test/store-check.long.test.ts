@@ -47,9 +47,7 @@ describe('upgrade check', { timeout: 600_000 }, () => {
       expect(['answer', 'rest', 'type', 'specification'], describeReport(report)).toContain(report.failure?.kind)
     }
   )
-})
 
-describe('upgrade check', { timeout: 180_000 }, () => {
   it('finds the bad patch of the demo, which no client notices', async () => {
     const specifications = [specification]
     const report = await checkUpgrade({

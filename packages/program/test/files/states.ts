@@ -11,6 +11,7 @@ export const start = `mkdir -p a/deep b locked; for n in one two a/x a/y a/deep/
   ln a/x b/twin; ln -s one link; touch -d 2020-01-01 a/x b/x one two; chmod 555 locked`
 export const trial = 'echo ONE > one; touch -d 2020-01-01 one; echo >> a/x; mv a/deep new; chmod 700 b'
 
+/** A data folder with its snapshots. It keeps a listing of each state that it has left. */
 export class States {
   readonly kept = new Map<string, string>()
   current = 's0'

@@ -1,3 +1,5 @@
+// Snapshots that share files, on loop devices and with a crash at each step.
+
 import { statfsSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
