@@ -32,6 +32,8 @@ export async function createFakedClock(file: string): Promise<FakedClock> {
 }
 
 async function libfaketime(): Promise<string> {
-  const { stdout } = await run('faketime', ['-m', '-f', '+0d', 'printenv', 'LD_PRELOAD'])
+  // The command fails if an earlier process with its id has left these files (findings/faketime-refuses-a-reused-process-id.sh).
+  const cleanUp = 'rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$'
+  const { stdout } = await run('sh', ['-c', `${cleanUp}; exec faketime -m -f +0d printenv LD_PRELOAD`])
   return stdout.trim()
 }
