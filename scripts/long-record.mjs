@@ -60,6 +60,11 @@ export default class RecordResults {
     this.#vitest = vitest
   }
 
+  /** A file that runs again loses its earlier pass, because this run may fail and then stop before the file ends. */
+  onTestRunStart(specifications) {
+    for (const { moduleId } of specifications) append({ seed, file: relative('.', moduleId), result: 'unfinished' })
+  }
+
   onTestModuleQueued({ moduleId }) {
     this.#running.add(moduleId)
   }

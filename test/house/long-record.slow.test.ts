@@ -55,8 +55,13 @@ test('a second run needs only the files that have not passed, and the verdict co
   expect(await verdict()).toEqual({ code: 0, output: 'PASSED: 4 of 4 files have passed with seed 7.\n' })
 })
 
-test('a result does not count if the clone has changed during the run', async () => {
-  const { runTests, verdict } = await createClone({ 'edits.test.js': `fs.writeFileSync('source', 'two')` })
+test('a result does not count if the clone has changed during the run, and neither does the pass before it', async () => {
+  const { runTests, verdict, write } = await createClone({
+    'edits.test.js': `if (isMended) fs.writeFileSync('source', 'two')`
+  })
+  await runTests()
+  expect(await verdict()).toMatchObject({ code: 0 })
+  write('mended')
   expect(await runTests()).toMatchObject({ code: 0 })
   expect(await verdict()).toEqual({
     code: 1,
