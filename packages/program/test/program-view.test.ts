@@ -1,4 +1,4 @@
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
 import type { Reach } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -138,6 +138,8 @@ describe('an image', () => {
   it("cannot write to the machine's time zone", async () => {
     vi.stubEnv('TZ', 'Europe/Berlin')
     const { reach } = await viewOfProgram(createJob(root, { image: { ...image, container: {} } }), [])
+    const zone = '/usr/share/zoneinfo/Europe/Berlin'
+    expect(listMounts(reach).read.join().includes(zone)).toBe(existsSync(zone))
     expect(listMounts(reach).write).toEqual(['~/state/data ~/state/data'])
   })
 
