@@ -83,7 +83,7 @@ test(
     })
     for (const name of ['out', 'elsewhere']) mkdirSync(author.path(name))
     writeFileSync(author.path('ca.pem'), 'ca\n')
-    for (const path of ['.', 'peer-1/identity.key'])
+    for (const path of ['peer-1', 'peer-1/identity.key'])
       expect(await author.fail(2, `service mount add ${author.path(path)} /x`)).toContain('overlaps with')
     // The spelling of Instar 0.4.0 must keep working.
     await author.succeedAsOrdinaryUser(`service config --set mount.ca=${author.path('ca.pem')}:/etc/ca.pem`)

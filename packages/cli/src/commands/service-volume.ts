@@ -100,13 +100,18 @@ function addVolumeBind(volume: Command): void {
     .argument('<folder>', "the absolute path of an existing folder outside the peer's directory")
     .summary('store a volume in a folder of your choice')
     .description(
-      'Stores a volume in a folder of your choice, and restarts the program. The peer moves no files: if the volume has some, stop the peer and move them first. To undo it, run instar service volume unbind. Under systemd, bind the volume while the peer is stopped, and then run sudo instar peer start.'
+      'Stores a volume in a folder of your choice, and restarts the program. The peer moves no files: if the volume has some, stop the peer and move them first. All files in the folder then belong to the volume, so a rollback can set them aside. To undo it, run instar service volume unbind. Under systemd, bind the volume while the peer is stopped, and then run sudo instar peer start.'
     )
     .examples('instar service volume bind media /srv/media')
   addSettingOptions(command).run(async (io, name: string, path: string, options: SettingOptions) => {
     const folder = toMachinePath(path, io.cwd)
     const change = planVolumeBinding(await maybeLoadReleases(io, options), name, folder)
-    await applySetting(io, options, change, `stores the volume ${name} in ${folder}`)
+    await applySetting(
+      io,
+      options,
+      change,
+      `stores the volume ${name} in ${folder}. It moves no files, and a rollback can set aside any file in that folder`
+    )
   })
 }
 

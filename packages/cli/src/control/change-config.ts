@@ -1,4 +1,6 @@
-import { unlessCode } from '@instar/core'
+import { glob } from 'node:fs/promises'
+import { join } from 'node:path'
+import { InstarError, unlessCode } from '@instar/core'
 import type { ConfigChange, ConfigReport } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
@@ -23,9 +25,23 @@ export async function changeConfig(
   options: PeerOptions & ConfirmOptions,
   wanted: ConfigChange
 ): Promise<ConfigReport> {
-  for (const volume of Object.keys(wanted.set ?? {}).flatMap(name => /^kept\.(.+)/.exec(name)?.[1] ?? [])) {
+  for (const [name, value] of Object.entries(wanted.set ?? {})) {
+    if (name.startsWith('folder.')) await assertNoSigningKeys(value)
+    if (name.startsWith('mount.')) await assertNoSigningKeys(value.replace(/:.*/, ''))
+    const [, volume] = /^kept\.(.+)/.exec(name) ?? []
+    if (volume === undefined || value !== 'yes') continue
     io.line(io.style('yellow', `Rollbacks and backups OMIT a kept volume. You must back up ${volume} yourself.`))
     await confirm('Mark the volume as kept?', options, io)
   }
   return requestConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
+}
+
+/** The peer guards only the keystores that it knows of. So the command looks for others, in a folder and in its direct subfolders. */
+async function assertNoSigningKeys(folder: string): Promise<void> {
+  const keyFile = '@(root|targets|snapshot|timestamp|halt|admission)-????????.key.json'
+  for await (const file of glob(`{,*/,.*/}${keyFile}`, { cwd: `${folder}/` }))
+    throw new InstarError(
+      'BadInput',
+      `The service could read the signing key ${join(folder, file)}: name another folder, or move the keystore.`
+    )
 }

@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readFile, realpath, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createFirstIdentity } from '@instar/node/control'
@@ -18,6 +18,7 @@ async function createPeer() {
   await createFirstIdentity(join(cwd, 'peer'))
   await writeFile(file, JSON.stringify(secret))
   return {
+    disk,
     run: (line: string) =>
       instarHere(
         cwd,
@@ -77,3 +78,25 @@ test.for([
   expect(err).toMatch(message)
   expect([code, await stored()]).toEqual([exitCode, secret])
 })
+
+test.for(['.', 'keys', '.instar-keys'])(
+  'a folder with a keystore at %s is neither mounted nor bound',
+  options,
+  async keystore => {
+    const { disk, run, stored } = await createPeer()
+    await mkdir(join(disk, keystore), { recursive: true })
+    await symlink(disk, `${disk}-link`)
+    await writeFile(join(disk, keystore, 'cloud.key.json'), '')
+    for (const source of ['DISK', `DISK/${keystore}/cloud.key.json`])
+      expect(await run(`mount add ${source} /in --in-advance --dry-run`)).toMatchObject({ code: 0 })
+
+    await writeFile(join(disk, keystore, 'targets-0123abcd.key.json'), '')
+    for (const line of [
+      'mount add DISK-link /in --in-advance',
+      'volume bind media DISK --in-advance',
+      'config --set mount.in=DISK:/in'
+    ])
+      expect((await run(line)).err, line).toContain('could read the signing key')
+    expect(await stored()).toEqual(secret)
+  }
+)
