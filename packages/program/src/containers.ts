@@ -9,7 +9,7 @@ import { useFileHelper } from './file-helper.js'
 import { moveStoreOut } from './files/data-folder.js'
 import { accessOf, fillVolume, makeOwnedLayer } from './files/image-files.js'
 import { applyOwnersList, giveFiles } from './files/owners.js'
-import { foldersOfJob, mountedVolumesOf, type VolumesJob } from './mounted-volumes.js'
+import { foldersOfJob, listMountedVolumes, type VolumesJob } from './mounted-volumes.js'
 
 /** Gives the files of one peer the owners that its containers expect. */
 export class ContainerFiles {
@@ -67,12 +67,12 @@ export class ContainerFiles {
     if (!hasContainers(program)) return this.#giveBack(job)
     for (const directory of [stateDirectory, ...foldersOf(program).flatMap(name => volumes?.directoryOf(name) ?? [])])
       await moveStoreOut(directory, signal)
-    for (const volume of await mountedVolumesOf(job, this.#paths)) await fillVolume(volume)
+    for (const volume of await listMountedVolumes(job, this.#paths)) await fillVolume(volume)
   }
 
   /** Gives the volumes of a release without containers to the users who will write them. Until now, one user has owned all files. */
   async setOwners(job: VolumesJob): Promise<void> {
-    for (const volume of await mountedVolumesOf(job, this.#paths)) {
+    for (const volume of await listMountedVolumes(job, this.#paths)) {
       const { uid, gid } = userOf(volume.process, await realpath(volume.image))
       if (!volume.isReadOnly) await giveFiles(volume.folder, accessOf(volume).owner ?? [uid, gid], 0)
     }
@@ -82,7 +82,7 @@ export class ContainerFiles {
   async #giveBack(job: VolumesJob): Promise<void> {
     if (!this.mayExist || (fileHelper === undefined && (job.program.image === undefined || process.geteuid?.() !== 0)))
       return
-    const mounted = await mountedVolumesOf(job, this.#paths)
+    const mounted = await listMountedVolumes(job, this.#paths)
     for (const folder of foldersOfJob(job).values())
       if (job.program.image === undefined || mounted.some(each => each.folder === folder && !each.isReadOnly))
         await giveFiles(folder, [0, 0])

@@ -26,7 +26,7 @@ export function foldersOfJob({ program, stateDirectory, copyOf, volumes, overlay
 }
 
 /** Lists the mounts of those folders. Of several mounts of a volume, those come first whose image has files or an owner there. */
-export async function mountedVolumesOf(job: VolumesJob, { root, images }: DataPaths) {
+export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
   const folders = foldersOfJob(job)
   const mounted = []
   for (const process of processesOf(job.program)) {

@@ -1,6 +1,6 @@
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { foldersOfJob, mountedVolumesOf, type VolumesJob } from '../src/mounted-volumes.js'
+import { foldersOfJob, listMountedVolumes, type VolumesJob } from '../src/mounted-volumes.js'
 import { createJob, createTree, image } from './jobs.js'
 
 const media = { name: 'media', path: '/media', copy: undefined }
@@ -26,7 +26,7 @@ it.each<[string, Partial<VolumesJob>, string | undefined, object]>([
 it("marks read-only mounts and the operator's folders, and leaves published files out", async () => {
   const mounts = { '/a': { volume: 'data' }, '/b': { volume: 'media', readOnly: true }, '/c': { readOnly: true } }
   const job = createJob('/peer', { image: { ...image, uid: 70, gid: 71, mounts } }, [media])
-  expect(await mountedVolumesOf(job, dataPaths('/peer'))).toMatchObject([
+  expect(await listMountedVolumes(job, dataPaths('/peer'))).toMatchObject([
     { path: '/a', folder: data, isReadOnly: false, isBound: false, image: '/peer/new', user: [70, 71] },
     { path: '/b', folder: '/media', isReadOnly: true, isBound: true }
   ])
@@ -36,7 +36,7 @@ it('lists those mounts of a volume first whose image has files or an owner there
   const root = createTree('images/new/owned', 'images/new/both')
   const mounts = Object.fromEntries(['/bare', '/owned', '/both'].map(path => [path, { volume: 'data' }]))
   const job = createJob(root, { image: { ...image, mounts, container: { fills: ['/both'] } } })
-  expect(await mountedVolumesOf(job, dataPaths(root))).toMatchObject([
+  expect(await listMountedVolumes(job, dataPaths(root))).toMatchObject([
     { path: '/both', fills: true, user: undefined },
     { path: '/owned', fills: false },
     { path: '/bare', fills: false }

@@ -128,7 +128,7 @@ async function askForValues(
   })
 }
 
-/** Tells the operator of an installed peer how to give the values and grants with these names. */
+/** Returns a message with the commands that give an installed peer these values and grants. */
 export function describeNeeds(names: readonly string[]): string {
   const values = names.filter(name => toGrant(name) === undefined)
   const commands = toGrantCommands(names.flatMap(name => toGrant(name) ?? [])).map(each => `\`sudo ${each}\``)
