@@ -2,6 +2,7 @@ import {
   defined,
   flawOfHealth,
   losesLengthMax,
+  type Capability,
   type Health,
   type SimulationModel,
   type StateKind,
@@ -45,6 +46,8 @@ export interface ModuleFacts {
   readonly state: StateKind
   /** The names of the configuration values that the new class requires, if any. */
   readonly config?: string[]
+  /** The capabilities of the runtime that the module needs, if any, sorted by name. */
+  readonly uses?: Capability[] | undefined
   /** How to run the class, if it is an external program. */
   readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */

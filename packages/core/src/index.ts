@@ -150,6 +150,7 @@ export {
 } from './descriptor/schedule.js'
 export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
 export { usedFeatures, withRuntime, type Feature } from './descriptor/features.js'
+export type { Capability } from './descriptor/runtime.js'
 export { firstTooNew } from './version-log/version-log.js'
 export type { Needs } from './descriptor/descriptor.js'
 export {

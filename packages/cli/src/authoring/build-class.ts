@@ -78,12 +78,15 @@ export class PublishedClasses {
     const found = classesAt(this.#log, version).get(className)
     if (found === undefined)
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
-    const { bundle, program, calls } = found
+    const { bundle, program, calls, uses } = found
     const source = `${className} at version ${version}`
     await this.#fetch?.(bundle)
     const builtProgram = program && { program, bundles: [], hints: [] }
+    const { built, facts } = await this.#inspect(found, source)
     return withoutUpgrade({
-      ...(await this.#inspect(found, source)),
+      built,
+      // A peer that has run this code must not wait for an update of Instar before it reverts to it.
+      facts: { ...facts, uses },
       builtProgram,
       publishedCalls: calls,
       source,

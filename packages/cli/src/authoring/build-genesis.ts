@@ -163,7 +163,7 @@ function filesOf({ facts, builtProgram }: GenesisClass): FileChanges[] {
 }
 
 function genesisClass({ built, builtProgram, facts, calls }: GenesisClass, init: GenesisInit): ClassUpgrade {
-  const { newClass, state, config } = facts
+  const { newClass, state, config, uses } = facts
   const contract = contractHash(facts.contract)
   return {
     newClass,
@@ -172,7 +172,7 @@ function genesisClass({ built, builtProgram, facts, calls }: GenesisClass, init:
     compatible: false,
     transform: 'none',
     state,
-    ...defined({ contract, calls, program: builtProgram?.program, needs: config && { config } }),
+    ...defined({ contract, calls, uses, program: builtProgram?.program, needs: config && { config } }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

@@ -18,7 +18,7 @@ import {
 import { accept, reject, type Verdict } from '../verdict.js'
 import { healthSchema } from '../health/policy.js'
 import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
-import { isAtLeast, runtimePattern } from './runtime.js'
+import { capabilities, isAtLeast, runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
 import { flawOfSourceVersions, flawOfChannels } from './source-versions.js'
 import { stepsSchema } from './steps.js'
@@ -86,6 +86,8 @@ const classUpgradeSchema = z.strictObject({
   entry: z.string().min(1).max(200),
   /** A hash of the new contract's name, methods and JSON Schemas. Only the build reads it, to find the contracts that a later release calls. */
   contract: hexDigest.optional(),
+  /** The capabilities of the runtime that the code needs, sorted by name. */
+  uses: z.array(z.enum(capabilities)).min(1).max(64).optional(),
   /** The contracts that the new class calls, besides its own. */
   calls: callsSchema.optional(),
   /** The contracts that the simulation objects call, besides the old and the new one. */

@@ -18,7 +18,8 @@ export const features: readonly Feature[] = [
   { field: 'classes.program.migrations', since: '0.4.0' },
   { field: 'classes.program.onUpgrade', since: '0.4.0' },
   { field: 'classes.program.image.container', since: '0.4.0' },
-  { field: 'classes.program.processes.*.image.container', since: '0.4.0' }
+  { field: 'classes.program.processes.*.image.container', since: '0.4.0' },
+  { field: 'classes.uses', since: '0.5.0' }
 ]
 
 /** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */

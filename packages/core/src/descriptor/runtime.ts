@@ -12,6 +12,19 @@ export function seriesOf(release: string): string {
  */
 export const builtRuntime = '>=0.3.0'
 
+/** The abilities that a bundle can need from its host, and that older releases lack. A class upgrade lists them in `uses` (§16). */
+export const capabilities = [
+  // The host has `ctx.isShadow`.
+  'isShadow',
+  // The host has `ctx.randomBytes` and `ctx.randomUUID`.
+  'randomBytes',
+  // A twin's shadow ignores queued calls and timers.
+  'repeatedEffects'
+] as const
+
+/** See {@link capabilities}. */
+export type Capability = (typeof capabilities)[number]
+
 /** Whether a release comes after another one. False if either text is not a release. */
 export function isLaterRelease(release: string, other: string): boolean {
   return canRun(`>=${other}`, release) && !canRun(`>=${release}`, other)

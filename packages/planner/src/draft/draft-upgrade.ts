@@ -278,7 +278,7 @@ async function isInstalled(
 
 function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeInit): ClassUpgrade {
   const { sourceVersion, module, change } = built
-  const [{ bundle, entry }, { config, contract }] = [module.built, module.facts]
+  const [{ bundle, entry }, { config, contract, uses }] = [module.built, module.facts]
   const { oldClass, newClass, program } = change.fields
   const before = classesAt(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
@@ -297,6 +297,7 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
     bundle,
     entry,
     contract: contractHash(contract),
+    ...defined({ uses }),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',
     ...rollback,

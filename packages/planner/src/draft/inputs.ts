@@ -110,13 +110,13 @@ export const routelessClass = 'Program'
 
 /** Returns only the class to which a module leads, so that the module can serve as a patch. */
 export function withoutUpgrade(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state, config } = module.facts
+  const { newClass, contract, state, config, uses } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
-    ...defined({ config }),
+    ...defined({ config, uses }),
     transform: 'none',
     compatible: false
   } as const

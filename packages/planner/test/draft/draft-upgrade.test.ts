@@ -2,6 +2,7 @@ import type { ModuleFacts, ProgramFiles } from '@instar/bundler'
 import { builtRuntime, InstarError, routelessBundleId } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { draftUpgrade, twinHints, type UpgradeInit } from '../../src/draft/draft-upgrade.js'
+import { withoutUpgrade } from '../../src/draft/inputs.js'
 import { placeAfter } from '../../src/draft/place-on-path.js'
 import type { ModuleFrom } from '../../src/draft/superseding.js'
 import {
@@ -48,6 +49,15 @@ const repair = { bases: { stable: 1 } }
 const mail = classModule('mail', { newClass: 'Mail' })
 
 describe('the descriptor', () => {
+  it.each([
+    ['a patch', classModule('new', { uses: ['isShadow'] })],
+    ['an upgrade', upgradeModule('a', 'b', { uses: ['isShadow'] })],
+    ['the class of a published upgrade', withoutUpgrade(upgradeModule('b', 'a', { uses: ['isShadow'] }))]
+  ])('needs Instar 0.5.0 if %s uses a capability', async (_, module) => {
+    const { descriptor } = await draft([first], [module])
+    expect(descriptor).toMatchObject({ runtime: '>=0.5.0', classes: [{ uses: ['isShadow'] }] })
+  })
+
   it('follows the newest version, with the code and the terms of the author', async () => {
     const { descriptor, log, programFiles } = await draft([first], undefined, { notes: 'Faster' })
     const { chainId, descriptor: genesis } = log[0]!
