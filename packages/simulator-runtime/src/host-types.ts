@@ -31,8 +31,10 @@ export interface HostRuntimeInit {
   readonly now: () => number
   /** Replaces the timers behind all deadlines and retries. A test network uses it to run on a virtual clock. */
   readonly deadlines?: Deadlines
-  /** Returns a random number from 0 to 1. The host uses it to seed `ctx.random()` and to name new states. */
+  /** Returns a random number from 0 to 1. The host uses it to name new states and to spread retries. */
   readonly random: () => number
+  /** Replaces the secret seed of each request's random stream, which has 32 bytes. Tests use it to repeat a run. */
+  readonly createSeed?: (() => Uint8Array) | undefined
   readonly log: HostLog
   /** Called at every step of opening the state, in order. */
   readonly onProgress: (progress: StateProgress) => void

@@ -11,7 +11,8 @@ import {
   standInId,
   outOfContract,
   toCallError,
-  seededRandom,
+  RandomStream,
+  toTestSeed,
   validate,
   Configs,
   createStub
@@ -131,7 +132,8 @@ export class ReferenceObject {
   }
 
   #run(name: string, args: readonly unknown[], state: StateView, moment: RequestMoment): unknown {
-    const random = seededRandom(moment.seed)
+    let created: RandomStream | undefined
+    const stream = (): RandomStream => (created ??= new RandomStream(toTestSeed(moment.seed)))
     const { config, exampleConfig } = this.#definition
     const facade = this.#facade
     const context: ObjectContext = {
@@ -147,7 +149,10 @@ export class ReferenceObject {
       id: this.#definition.members[0] ?? standInId,
       members: ({ name }, options) => memberListOf(this.#definition).select(name, options?.group),
       now: () => moment.now,
-      random,
+      random: () => stream().random(),
+      randomBytes: size => stream().randomBytes(size),
+      randomUUID: () => stream().randomUUID(),
+      isShadow: false,
       peer: (peer, contract) =>
         createStub(contract, name =>
           ignorable(Promise.reject(peerCallFailed(peerUnreachable(), { facade, peer, contract, name }) as Error))

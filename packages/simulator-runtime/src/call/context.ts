@@ -12,6 +12,8 @@ import type { Access } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
 import type { DelegateCalls, Facade } from '../code/facade.js'
 import type { ExternalCalls } from './external-calls.js'
+import { stubOfPeer } from './peer-calls.js'
+import { RandomStream } from './random-stream.js'
 
 export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly access: Access
@@ -20,7 +22,10 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly id: string
   readonly members: MemberList
   readonly now: number
-  random(): number
+  readonly randomStream: RandomStream
+  readonly isShadow: boolean
+  /** True in the shadow of a twin. It repeats a command that has already queued its calls and set its timers. */
+  readonly isTwinShadow: boolean
   config(facade: Facade): unknown
   timersFor(facade: Facade): StagedTimers
   readonly externalCalls: Pick<ExternalCalls, 'peerStub' | 'sendStub' | 'selfStub'>
@@ -63,6 +68,10 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
     return this.#scope.id
   }
 
+  get isShadow(): boolean {
+    return this.#scope.isShadow
+  }
+
   members(contract: Contract, options?: { readonly group?: string }): readonly Member[] {
     return this.#scope.members.select(contract.name, options?.group)
   }
@@ -76,7 +85,15 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   random(): number {
-    return this.#scope.random()
+    return this.#scope.randomStream.random()
+  }
+
+  randomBytes(size: number): Buffer {
+    return this.#scope.randomStream.randomBytes(size)
+  }
+
+  randomUUID(): string {
+    return this.#scope.randomStream.randomUUID()
   }
 
   peer<C extends Contract>(peer: string, contract: C): StubOf<C> {
@@ -84,15 +101,17 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   after<C extends Contract>(peer: string, contract: C): SendsOf<C> {
+    if (this.#scope.isTwinShadow) return stubOfPeer(contract, ['command'], () => undefined) as SendsOf<C>
     return this.#scope.externalCalls.sendStub(this.#facade, peer, contract) as SendsOf<C>
   }
 
   setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): TimersOf<C> {
+    if (this.#scope.isTwinShadow) return stubOfPeer(contract, ['command', 'flow'], () => undefined) as TimersOf<C>
     return this.#scope.timersFor(this.#facade).stub(this.#facade, name, contract, options) as TimersOf<C>
   }
 
   clearTimer(name: string): void {
-    this.#scope.timersFor(this.#facade).clear(this.#facade, name)
+    if (!this.#scope.isTwinShadow) this.#scope.timersFor(this.#facade).clear(this.#facade, name)
   }
 
   self<C extends Contract>(): StubOf<AtomicOf<C>> {
@@ -106,21 +125,22 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
  */
 export class Moment {
   readonly #clock: () => number
-  readonly #random: () => number
+  readonly #createSeed: () => Uint8Array
   #now: number | undefined
-  #seed: number | undefined
+  #seed: Uint8Array | undefined
 
-  constructor(clock: () => number, random: () => number) {
+  constructor(clock: () => number, createSeed: () => Uint8Array) {
     this.#clock = clock
-    this.#random = random
+    this.#createSeed = createSeed
   }
 
   get now(): number {
     return (this.#now ??= this.#clock())
   }
 
-  sequence(): () => number {
-    return seededRandom((this.#seed ??= this.#random()))
+  /** Returns the request's random stream from this byte on. */
+  createStream(offset = 0): RandomStream {
+    return new RandomStream((this.#seed ??= this.#createSeed()), offset)
   }
 }
 

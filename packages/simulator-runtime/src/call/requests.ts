@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { CallError } from '@instar/core'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { deadlineExceeded, upgrading } from '../code/failures.js'
@@ -13,6 +14,7 @@ import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
 import { Moment } from './context.js'
 import type { Arguments } from './dispatch.js'
+import { seedBytes } from './random-stream.js'
 import type { ScopeInit } from './scope.js'
 
 export interface Serving {
@@ -25,7 +27,7 @@ export interface Serving {
 
 export interface RequestsInit
   extends
-    Pick<HostRuntimeInit, 'peer' | 'now' | 'random' | 'outgoing' | 'onCallEnded'>,
+    Pick<HostRuntimeInit, 'peer' | 'now' | 'createSeed' | 'outgoing' | 'onCallEnded'>,
     Pick<ScopeInit, 'configs' | 'program' | 'deadlines'> {
   readonly members: () => MemberList
   readonly limits: HostRuntimeLimits
@@ -49,7 +51,7 @@ export class Requests {
   }
 
   scope(request: CallRequest, remainingMs: number): RequestInit['scope'] {
-    const { now, random, outgoing, onCallEnded, configs, program } = this.#init
+    const { now, createSeed = createSecretSeed, outgoing, onCallEnded, configs, program } = this.#init
     const { peer = standInId, members, deadlines } = this.#init
     const endsAt = deadlines.monotonicMs() + remainingMs
     return {
@@ -58,7 +60,7 @@ export class Requests {
       id: peer,
       members: request.members ?? members(),
       remainingMs: () => Math.max(endsAt - deadlines.monotonicMs(), 0),
-      moment: new Moment(now, random),
+      moment: new Moment(now, createSeed),
       outgoing,
       onCallEnded,
       configs,
@@ -67,6 +69,10 @@ export class Requests {
       simulationMsMax: this.limits.simulationMsMax
     }
   }
+}
+
+function createSecretSeed(): Uint8Array {
+  return randomBytes(seedBytes)
 }
 
 /** What a query, a command and a flow all need in order to run. */

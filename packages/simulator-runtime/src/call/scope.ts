@@ -15,7 +15,8 @@ import { validAnswer, validate } from '../code/validate.js'
 import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
 import { disallowed, isContractual, outOfContract, RequestOver } from '../code/failures.js'
 import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
-import { runShadows, isolated } from './shadows.js'
+import type { RandomStream } from './random-stream.js'
+import { runShadows, isolated, type ShadowRun } from './shadows.js'
 import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
 
 export interface ScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
@@ -31,7 +32,9 @@ export interface ScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller
  * The options that differ between a request's main scope and its child scopes. They are passed separately from the shared options, to avoid
  * an object merge on every call.
  */
-type ScopeRole = Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'>
+interface ScopeRole extends Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'> {
+  readonly shadow?: ShadowRun | undefined
+}
 
 type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
 
@@ -56,7 +59,7 @@ export class Scope implements RequestScope {
   readonly #busy: Array<Promise<unknown> | undefined> = []
   /** Errors that the object has thrown. An interceptor is not blamed for rethrowing one of these errors. */
   #thrown: WeakSet<object> | undefined
-  #random: (() => number) | undefined
+  #randomStream: RandomStream | undefined
   #externalCalls: ExternalCalls | undefined
   #timers: StagedTimers | undefined
   #touchedFiles = false
@@ -84,9 +87,20 @@ export class Scope implements RequestScope {
     return this.#init.moment.now
   }
 
-  random(): number {
-    this.#random ??= this.#init.moment.sequence()
-    return this.#random()
+  /** Created on first use, because most requests need no random values. */
+  get randomStream(): RandomStream {
+    const { moment } = this.#init
+    if (this.#role.shadow === undefined) return (this.#randomStream ??= moment.createStream())
+    const { listener, draws } = this.#role.shadow
+    return (draws.streams[listener.facade.id] ??= moment.createStream(draws.offset))
+  }
+
+  get isShadow(): boolean {
+    return this.#role.kind === 'shadow'
+  }
+
+  get isTwinShadow(): boolean {
+    return this.#role.shadow?.listener.blamed.model === 'twin'
   }
 
   get signal(): AbortSignal {
@@ -162,8 +176,8 @@ export class Scope implements RequestScope {
   }
 
   /** Creates a child scope in which a shadow method or its read-only queries run. The caller must end the scope. */
-  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): Scope {
-    return new Scope(this.#init, { ...this.#role, kind, access })
+  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess, shadow?: ShadowRun): Scope {
+    return new Scope(this.#init, { ...this.#role, kind, access, shadow })
   }
 
   /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
@@ -218,11 +232,12 @@ export class Scope implements RequestScope {
     beforeShadows: ((result: unknown) => Promise<unknown>) | undefined
   ): Promise<unknown> {
     const mark = (this.access as CommandAccess).mark()
+    const draws = { offset: this.#randomStream?.offset ?? 0, streams: [] }
     const asGiven = isolated(args)
     const result = await this.#run(facade, method, args)
     if (beforeShadows !== undefined) await beforeShadows(result)
     else await validAnswer(facade, method, result)
-    await runShadows(this, { facade, method, args: asGiven, result, mark }, maker)
+    await runShadows(this, { facade, method, args: asGiven, result, mark, draws }, maker)
     return result
   }
 

@@ -2,6 +2,7 @@ import { type CommandAccess, ShadowAccess, ViewAccess } from '../state/request-a
 import type { DelegateCalls, Facade, FacadeMethod, Listener, ShadowCode } from '../code/facade.js'
 import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } from '../code/simulations.js'
 import { validate } from '../code/validate.js'
+import type { RandomStream } from './random-stream.js'
 
 /**
  * A command for shadow methods to mirror, with its arguments and result. It is either a command that really ran, or a call that the
@@ -14,6 +15,21 @@ export interface ExecutedCall {
   readonly result: unknown
   /** The position in the request's write log just before the call. */
   readonly mark: number
+  readonly draws: Draws
+}
+
+/** Gives the shadows of a command the random values that the command has drawn. */
+interface Draws {
+  /** The position in the request's random stream just before the command. */
+  readonly offset: number
+  /** The stream of each version, by `Facade.id`. If a version mirrors the command as several calls, they must get different values. */
+  readonly streams: RandomStream[]
+}
+
+/** One run of a shadow method. */
+export interface ShadowRun {
+  readonly listener: Listener
+  readonly draws: Draws
 }
 
 export interface ShadowScope extends DelegateCalls {
@@ -22,7 +38,7 @@ export interface ShadowScope extends DelegateCalls {
   readonly underWay: boolean
   hasFailed(facade: Facade): boolean
   addFailure(failure: SimulationFailure): void
-  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): ShadowScope
+  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess, shadow?: ShadowRun): ShadowScope
   /** @param code the class to create an instance of. Default: the class of the given version. */
   instance(facade: Facade, code?: ShadowCode): object
   inTime<T>(answer: Promise<T>, blamed: Listener['blamed']): Promise<T>
@@ -54,7 +70,8 @@ export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: 
       continue
     }
     if (next.length === 0) continue
-    for (const equivalent of answer) await runShadows(scope, { ...equivalent, facade, mark: call.mark }, call.facade)
+    for (const equivalent of answer)
+      await runShadows(scope, { ...equivalent, facade, mark: call.mark, draws: call.draws }, call.facade)
   }
 }
 
@@ -73,7 +90,7 @@ async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
   const run = listener.shadows.get(call.method.name)
-  const own = scope.lend('shadow', new ShadowAccess(scope.access as CommandAccess))
+  const own = scope.lend('shadow', new ShadowAccess(scope.access as CommandAccess), { listener, draws: call.draws })
   const command = new ShadowedCommand(scope, call)
   let failure: SimulationFailure
   try {

@@ -32,6 +32,11 @@ export interface ObjectContext<Config = unknown> {
   /** The id of this peer. `ctx.peer` and `ctx.after` accept it like any other id. */
   readonly id: string
   /**
+   * True while a shadow method repeats a command of another version. Skip outside effects then, such as a webhook. In a twin's shadow,
+   * {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has made these calls.
+   */
+  readonly isShadow: boolean
+  /**
    * Returns the members that run the contract's class, at any version, sorted by id. The list includes this peer if it is one of them, and
    * members that are down. It stays the same during a request: in all versions, and in all steps of a flow.
    *
@@ -43,8 +48,15 @@ export interface ObjectContext<Config = unknown> {
    * same time.
    */
   now(): number
-  /** Returns the next random number from 0 to 1. All versions that take part in a request get the same numbers. */
+  /**
+   * Returns a random number from 0 up to, but not including, 1. It comes from the request's cryptographic stream, which has a secret seed of
+   * 256 bits. All versions share that stream, and a shadow gets the same values as its command.
+   */
   random(): number
+  /** Returns up to 65,536 bytes from the stream of {@link random}. They are safe for tokens, salts and keys. */
+  randomBytes(size: number): Buffer
+  /** Returns a UUID of version 4 from the stream of {@link random}. */
+  randomUUID(): string
   /**
    * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). A class must
    * declare each contract but its own in `calls`, also for {@link after} and {@link setTimer}.

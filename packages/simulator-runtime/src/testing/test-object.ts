@@ -22,6 +22,7 @@ import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
 import { afterUpgrade, TestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
 import { createStub } from '../call/peer-calls.js'
+import { toTestSeed } from '../call/random-stream.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
@@ -322,6 +323,7 @@ export class TestObject {
   async #start(rollBack?: Rollback['by']): Promise<HostRuntime> {
     const outgoing = this.#init.overrides?.outgoing ?? (call => this.#callItself(call))
     const plan = this.#plans.planOf(this.#servedVersions, rollBack)
+    const random = this.#init.overrides?.random
     const next: HostRuntime = new HostRuntime({
       plan,
       network,
@@ -332,6 +334,7 @@ export class TestObject {
       config: this.#config,
       now: () => Date.now(),
       random: Math.random,
+      createSeed: random && (() => toTestSeed(random())),
       log: { info: () => undefined, warn: () => undefined },
       onProgress: step => this.progress.push(step),
       ...this.#init.overrides,
