@@ -1,7 +1,9 @@
+import { readFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
+import { withCapabilities } from './capabilities.js'
 import type { InspectReply, ModuleFacts } from './module-facts.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
@@ -57,7 +59,7 @@ export function prepareInspection(path: string): Inspection {
     const how = await child.ended
     clearTimeout(timer)
     const { reply, late } = answer
-    if (reply !== undefined && 'facts' in reply) return reply.facts
+    if (reply !== undefined && 'facts' in reply) return withCapabilities(reply.facts, await readFile(module, 'utf8'))
     const cause =
       reply?.flaw ??
       (late === true

@@ -35,6 +35,29 @@ export function toSourceMapComment(compiled: string, metafile: Metafile, debugge
   return `//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}\n`
 }
 
+/** Returns the parts of a bundle that come from the author's own files. Returns the whole code if it has no source map. */
+export function extractOwnCode(code: string): string {
+  const [, encoded] = /^\/\/# sourceMappingURL=data:application\/json;base64,(\S+)\n(?![^])/m.exec(code) ?? []
+  if (encoded === undefined) return code
+  const { mappings } = JSON.parse(Buffer.from(encoded, 'base64').toString()) as { mappings: string }
+  const segments = decode(mappings)
+  let [own, isOwn] = ['', false]
+  // The compiler counts these four characters as line breaks.
+  for (const [i, line] of code
+    .slice(0, -encoded.length)
+    .split(/\r\n|[\n\r\u2028\u2029]/)
+    .entries()) {
+    let from = 0
+    for (const segment of segments[i] ?? []) {
+      if (isOwn) own += line.slice(from, segment[0])
+      from = segment[0]
+      isOwn = segment.length > 1
+    }
+    if (isOwn) own += `${line.slice(from)}\n`
+  }
+  return own
+}
+
 /** Keeps the compiler from following the maps of compiled files, which another copy of the project may lack. */
 export const withoutInputMaps: Plugin = {
   name: 'without-input-maps',

@@ -1,0 +1,55 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { buildBundle } from '../src/build-bundle.js'
+import { withCapabilities } from '../src/capabilities.js'
+import type { ModuleFacts } from '../src/module-facts.js'
+
+const twin = { past: 'twin' } as ModuleFacts
+
+async function findUses(source: string, facts: Partial<ModuleFacts> = {}, installed = '') {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-capabilities-'))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  await mkdir(join(folder, 'node_modules'))
+  await writeFile(join(folder, 'node_modules/installed.js'), installed)
+  await writeFile(join(folder, 'own.ts'), source)
+  const { files, entry } = await buildBundle({ entry: join(folder, 'own.ts') })
+  return withCapabilities(facts as ModuleFacts, new TextDecoder().decode(files.get(entry))).uses
+}
+
+it.each([
+  ['ctx => ctx.randomUUID()', ['randomBytes']],
+  ['class { #c; salt() { return this.#c.randomBytes(8) } }', ['randomBytes']],
+  ['({ isShadow }, ctx) => isShadow || ctx["randomUUID"]()', ['isShadow', 'randomBytes']],
+  ['ctx => ctx.after(ctx.random())', undefined]
+])('the class %s uses %j', async (code, uses) => {
+  expect(await findUses(`export default ${code}`)).toEqual(uses)
+})
+
+it.each(['after', 'setTimer', 'clearTimer'])(
+  'a twin that calls ctx.%s needs a host that ignores the call',
+  async name => {
+    for (const facts of [twin, { simulations: [twin] }])
+      expect(await findUses(`export default ctx => ctx.${name}()`, facts)).toEqual(['repeatedEffects'])
+  }
+)
+
+it('zod, the authoring functions, node:crypto and the view `after` need no capability', async () => {
+  const source = `
+    export * from '@instar/simulator-runtime'
+    export { z } from 'zod'
+    import whole, { randomBytes, webcrypto } from 'node:crypto'
+    import * as all from 'crypto'
+    export default call => [call.after.size(), randomBytes(1), whole.randomBytes(1), all.randomUUID(),
+      webcrypto.randomUUID(), crypto.randomUUID(), globalThis.crypto.randomUUID()]`
+  expect(await findUses(source, twin)).toBeUndefined()
+  expect(await findUses(`${source}.map(ctx => ctx.randomUUID())`, twin)).toEqual(['randomBytes'])
+})
+
+it.each([
+  ['const c = require("crypto"); exports.run = () => c.randomBytes(8)', undefined],
+  ['exports.run = function () { return this.ctx.randomBytes(8) }', ['randomBytes']]
+])('the installed package %s uses %j', async (installed, uses) => {
+  expect(await findUses(`export { run } from 'installed'`, {}, installed)).toEqual(uses)
+})
