@@ -15,7 +15,8 @@ async function inspect(): Promise<InspectReply> {
 
 function flawOf(thrown: unknown): string {
   const [place] = traceOf(thrown)?.stack ?? []
-  return `${describeFailure(thrown, attempts)}${place === undefined ? '' : `, at ${place}`}`
+  const failure = describeFailure(thrown, attempts)
+  return place === undefined || failure.includes('\n') ? failure : `${failure}, at ${place}`
 }
 
 const url = pathToFileURL(process.argv[2] ?? '').href

@@ -65,8 +65,12 @@ export function prepareInspection(path: string): Inspection {
       (late === true
         ? `it was not loaded within ${timeoutMs} ms; look for an endless loop at its top level, or build on a less busy machine`
         : how)
-    throw new InstarError('BundleLoadFailed', `The module ${module} cannot be used: ${cause}.`, {
-      detail: { path: module }
-    })
+    throw new InstarError(
+      'BundleLoadFailed',
+      `The module ${module} cannot be used: ${cause}${cause.includes('\n') ? '' : '.'}`,
+      {
+        detail: { path: module }
+      }
+    )
   }
 }

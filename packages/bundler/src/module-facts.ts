@@ -36,6 +36,8 @@ export interface ModuleFacts {
   readonly simulations?: readonly ModuleFacts[]
   readonly future?: SimulationModel
   readonly past?: SimulationModel
+  /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
+  readonly refusable?: readonly string[]
   readonly transform: TransformKind
   /**
    * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a
@@ -120,11 +122,17 @@ export function factsOf(exported: unknown): ModuleFacts {
     }),
     transform: transformOf(upgrade),
     ...reverseOf(upgrade),
+    ...(usesDerivation(upgrade) && { uses: ['derivation'] }),
     ...healthOf(upgrade),
+    ...defined({ refusable: upgrade.derivation?.refusable }),
     state: stateOf(to),
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
   }
+}
+
+function usesDerivation({ derivation, entries, reverse }: Partial<UpgradeDefinition>): boolean {
+  return (derivation ?? entries?.startsEmpty ?? reverse?.entries?.setsAside) !== undefined
 }
 
 function relationsOf({

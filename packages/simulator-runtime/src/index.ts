@@ -39,6 +39,15 @@ export {
 export type { HttpRoute, HttpVerb, Query } from './contract/route-url.js'
 export type { GrpcDefinition, GrpcMethod, GrpcSide, GrpcStatus, ProtoField, ProtoType } from './contract/grpc.js'
 export { Disallowed, Failed, GrpcFailed, HttpFailed } from './definition/call-refusal.js'
+export {
+  change,
+  type Change,
+  type Convert,
+  type FieldChange,
+  type MethodsByHand,
+  type StoredTypes,
+  type ValueChange
+} from './definition/change.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
 export type { Member, ObjectContext, SimulationContext } from './definition/context.js'
 export {
@@ -55,6 +64,7 @@ export type { ProcessOptions, ProgramDefinition, ProgramOptions } from './defini
 export { translate, type SharedRoutes, type Translators } from './definition/translate.js'
 export {
   defineUpgrade,
+  type DerivedUpgradeInit,
   type Disallow,
   type DirectInit,
   type InterceptorInit,

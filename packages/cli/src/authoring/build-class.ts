@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { classesAt, InstarError, messageOf, noClass, type CodeRef, type VersionLog } from '@instar/core'
+import { classesAt, InstarError, noClass, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withoutUpgrade, type BuiltClass } from '@instar/planner'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
@@ -49,7 +49,7 @@ export async function toBuiltClass(
   } catch (cause) {
     if (!(cause instanceof InstarError)) throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.
-    throw new InstarError(cause.code, messageOf(cause).replaceAll(path, entry), { cause })
+    throw new InstarError(cause.code, cause.message.replaceAll(path, entry), { cause })
   }
 }
 

@@ -60,11 +60,11 @@ export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Laye
 /** Rebuilds the old object's state for a rollback. Reads the states of the new object and the past simulation object. */
 export function reverseMapping(
   { entries, pastEntries }: ReverseEntries,
-  prefixes: BuildPrefixes & { readonly past: ByteKey },
+  prefixes: BuildPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
   initial: Layer
 ): StateMapping {
   // A rollback swaps the roles: the new state is the source, and the old state is the target.
-  const { new: source, old: made, past, notes } = prefixes
+  const { new: source, old: made, past, aside, notes } = prefixes
   return {
     ...homes({ old: source, new: made, notes }),
     usuallyReadBy: key => moved(key, source, past) ?? moved(key, past, source),
@@ -76,7 +76,8 @@ export function reverseMapping(
       return transform?.(new EntryOfState(withinSpace(key), value), {
         newState: new View(access.old, source),
         pastState: new View(access.old, past),
-        oldState: new View(access.made, made)
+        oldState: new View(access.made, made),
+        aside: new View(access.made, aside)
       })
     }
   }
@@ -109,9 +110,9 @@ export async function stepMapping(
     past: prefixOf(made.past),
     notes: notesPrefixOf(made.object)
   }
-  const initial = await initialState(db, code.initialize, prefixes.new)
+  const { entries, futureEntries, startsEmpty } = code.entries
+  const initial = await initialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)
   initial.absorb(await initialState(db, code.initializePast, prefixes.past))
-  const { entries, futureEntries } = code.entries
   return {
     ...homes(prefixes),
     // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.

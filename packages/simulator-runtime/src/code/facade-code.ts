@@ -223,7 +223,7 @@ function facadeCode(
     methods.set(name, {
       name,
       kind: method.kind,
-      input: method.input['~standard'],
+      input: code.inputs?.get(name) ?? method.input['~standard'],
       output: method.output['~standard'],
       http: method.http,
       grpc: method.grpc,

@@ -33,7 +33,8 @@ export function describeAttempts(attempts: readonly string[]): string {
 
 /** Explains why the author's code failed, and lists the forbidden actions that it attempted. */
 export function describeFailure(thrown: unknown, attempts: readonly string[]): string {
-  const { code, permission, resource } = (thrown ?? {}) as MissingPermission & { readonly code?: string }
+  const { code, permission, resource, instar, message } = (thrown ?? {}) as Partial<Record<string, string>>
+  if (instar === 'differences') return String(message)
   const last = permission === undefined ? [] : [attemptOf({ permission, resource })]
   const tried = [...new Set([...attempts, ...last])]
   if (tried.length === 0) return messageOf(thrown)

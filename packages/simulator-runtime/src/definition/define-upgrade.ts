@@ -1,5 +1,8 @@
+import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { defined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
+import { deriveUpgrade, type Derivation, type DeriveOptions } from '../derive/derive.js'
+import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { SimulationContext } from './context.js'
@@ -122,7 +125,26 @@ interface UpgradeEnds<From extends Contract, To extends Contract> {
   readonly health?: HealthInit<To>
 }
 
-/** An upgrade in which both classes run side by side (§8). Use it if the state is small enough to be stored twice. */
+/** An upgrade whose two direct simulation objects, transform and reverse transform are derived from its changed types. */
+export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends UpgradeEnds<From, To> {
+  /** One `change(…)` for each type that differs. New methods, new optional fields and wider arguments need none. */
+  readonly changes: readonly Change[]
+  /** The stored types. A class must have this option, even if nothing changes there. All other entries are copied unchanged. */
+  readonly stored?: StoredTypes
+  /** The new name of each renamed method, by its old name. */
+  readonly renamed?: { readonly [M in keyof NoInfer<From>['methods']]?: keyof NoInfer<To>['methods'] }
+  /** Methods of the new contract that are written by hand, for a peer that still runs the old class. */
+  readonly future?: MethodsByHand<NoInfer<To>, NoInfer<From>>
+  /** Methods of the old contract that are written by hand, for a peer that runs the new class. */
+  readonly past?: MethodsByHand<NoInfer<From>, NoInfer<To>>
+  /** Replaces `stored` if the layout of the state changes, or if `to` is a program. */
+  readonly transform?: Transform | EntriesTransform
+  /** The reverse of `transform`. */
+  readonly reverse?: ReverseInit
+  readonly twin?: never
+}
+
+/** An upgrade in which both classes run side by side (§8). Use it if the meaning of methods changes. */
 interface TwinUpgradeInit<
   From extends Contract,
   To extends Contract,
@@ -132,6 +154,7 @@ interface TwinUpgradeInit<
   Past
 > extends UpgradeEnds<From, To> {
   readonly twin: TwinInit<From, To, FutureRefuses, PastRefuses, Future, Past>
+  readonly changes?: never
   readonly future?: never
   readonly past?: never
   readonly transform?: never
@@ -152,6 +175,7 @@ interface SimulatedUpgradeInit<
   Past
 > extends UpgradeEnds<From, To> {
   readonly twin?: never
+  readonly changes?: never
   /** Serves the new version on a peer that still runs the old class. */
   readonly future?: SimulationClass<From, ObjectOf<To>> | SimulationInit<From, To, FutureRefuses, Future>
   /** Serves the old version on a peer that runs the new class. */
@@ -174,6 +198,7 @@ export type UpgradeInit<
   Future,
   Past
 > =
+  | DerivedUpgradeInit<From, To>
   | TwinUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>
   | SimulatedUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>
 
@@ -186,6 +211,8 @@ export interface SimulationDefinition {
   /** Only for an interceptor: the class that gets the calls for the delegate. */
   readonly instead?: new (ctx: never) => object
   readonly disallow: Readonly<Record<string, string>>
+  /** Only for a derived simulation object: the validators that replace those of the contract's arguments. */
+  readonly inputs?: ReadonlyMap<string, StandardSchemaV1['~standard']>
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
 }
@@ -208,9 +235,15 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly verify?: Verify
   readonly reverse?: ReverseDefinition
   readonly health?: HealthDefinition
+  /** Present if the upgrade has `changes`. */
+  readonly derivation?: Derivation
 }
 
-/** Defines an upgrade. Use the result as the default export of the upgrade's entry file. */
+/**
+ * Defines an upgrade. Use the result as the default export of the upgrade's entry file.
+ *
+ * @throws TypeError if the options contradict each other, or if `changes` does not explain a difference between the contracts
+ */
 export function defineUpgrade<
   From extends Contract,
   To extends Contract,
@@ -224,6 +257,7 @@ export function defineUpgrade<
   const { to, twin } = init
   if (to.program !== undefined && init.verify !== undefined)
     throw new TypeError("`verify` cannot read a program's files: check them in its migration, and exit with an error")
+  assertOneKind(init)
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
   const health = init.health === undefined ? {} : { health: healthDefinition(init.health) }
@@ -240,10 +274,32 @@ export function defineUpgrade<
   }
   return {
     ...ends,
-    ...defined({ future: init.future && simulation(init.future), past: init.past && simulation(init.past) }),
+    ...(init.changes === undefined
+      ? defined({ future: init.future && simulation(init.future), past: init.past && simulation(init.past) })
+      : deriveUpgrade({ old: from, new: to.contract }, init as DeriveOptions)),
     ...transformOf(init.transform),
     ...defined({ reverse: init.reverse && reverseOf(init.reverse, initializeOf(init.from)) })
   }
+}
+
+type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'
+
+/** Refuses options that would have no effect, and a derived upgrade that says nothing about the stored data. */
+function assertOneKind(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
+  const { to, changes, stored, renamed, twin, transform, reverse } = init
+  if (changes === undefined) {
+    if ((stored ?? renamed) === undefined) return
+    throw new TypeError('`stored` and `renamed` work only beside `changes`: add `changes: []` if no type has changed')
+  }
+  if (twin !== undefined) throw new TypeError('an upgrade has either `changes` or `twin`: remove one')
+  if (stored !== undefined && to.program !== undefined)
+    throw new TypeError("`stored` cannot convert a program's files: remove it, and give the program a migration")
+  if (stored !== undefined && (transform ?? reverse) !== undefined)
+    throw new TypeError('`stored` derives both transforms: remove it, or remove `transform` and `reverse`')
+  if ((stored ?? transform ?? to.program) === undefined)
+    throw new TypeError(
+      'an upgrade with `changes` must say what is stored: add `stored: { <sublevel>: <old type> }`, or `stored: {}` if no entry has a changed type'
+    )
 }
 
 function reverseOf({ transform, ...rest }: ReverseInit, initialize: Initialize | undefined): ReverseDefinition {

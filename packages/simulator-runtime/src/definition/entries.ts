@@ -12,6 +12,8 @@ export interface EntriesTransform {
   readonly entries: EntryTransform
   /** Called for each entry of the future simulation object's state. Use it to carry over data that only the new version stores. */
   readonly futureEntries?: EntryTransform
+  /** Leaves the initial state of the new class out, so that an initial entry which the old class has deleted does not return. */
+  readonly startsEmpty?: boolean
 }
 
 /** Writes the new entries for one old entry. It must not call other peers (R14), and must always give the same result. */

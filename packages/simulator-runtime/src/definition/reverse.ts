@@ -43,6 +43,8 @@ export interface ReverseEntries {
   readonly entries: ReverseEntry
   /** Called for each entry of the past simulation object's state. This restores data that the new object does not have. */
   readonly pastEntries?: ReverseEntry
+  /** Promises that `entries` writes each entry that loses data to `aside`. By default, the peer sets the whole new state aside. */
+  readonly setsAside?: boolean
 }
 
 /** Writes the old entries for one new entry. It must always give the same result. */
@@ -54,6 +56,8 @@ export interface ReverseEntryStates {
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: MappingReads
   readonly oldState: MappingWrites
+  /** The entries that the peer sets aside for its operator. Used only with `setsAside`. */
+  readonly aside: MappingWrites
 }
 
 /** A reverse transform, as the host reads it from a bundle. Contains either `transform` or `entries`. */

@@ -5,7 +5,7 @@ import type { HostRuntimeInit } from '../host-types.js'
 import { initialState } from '../state/initial-state.js'
 import { Layer } from '../state/layer.js'
 import type { StoredMeta } from '../state/meta.js'
-import { deleteOtherSpaces, notesPrefixOf, prefixOf, spacesOf } from '../state/spaces.js'
+import { asideSpaceOf, deleteOtherSpaces, notesPrefixOf, prefixOf, spacesOf } from '../state/spaces.js'
 import { changesOf, type Made, type StateChange } from './changes.js'
 import { firstRecord, initialize, readRecord, settleRecord, writeRecord, type RecordInit } from './record.js'
 import { entryByEntry, runTransform, viewOf, type TransformWork } from './transform.js'
@@ -19,7 +19,7 @@ export interface ApplyPlanInit extends RecordInit, Pick<HostRuntimeInit, 'onProg
 /** Brings the state of a class to the versions that a plan serves, and returns its record. After a kill, the next call continues (R13). */
 export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> {
   let stored = (await readRecord(init)) ?? (await beginState(init))
-  for (const change of changesOf(init, stored)) {
+  for (const change of changesOf(init, stored, init.code.reverse)) {
     const to = change.to.current
     try {
       if (change.made !== undefined) await transform(init, change, change.made, stored.meta)
@@ -114,6 +114,12 @@ async function reverseWork({ db, code }: ApplyPlanInit, { from, to }: StateChang
         signal
       })
   const old = prefixOf(made.object)
-  const prefixes = { new: prefixOf(from.spaces.object), past: prefixOf(past), old, notes: notesPrefixOf(made.object) }
+  const prefixes = {
+    new: prefixOf(from.spaces.object),
+    past: prefixOf(past),
+    old,
+    aside: prefixOf(asideSpaceOf(made.object)),
+    notes: notesPrefixOf(made.object)
+  }
   return entryByEntry(reverseMapping(reverse.entries, prefixes, await initialState(db, reverse.initialize, old)))
 }

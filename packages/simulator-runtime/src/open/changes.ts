@@ -12,10 +12,11 @@ import {
   type StateSpaces
 } from '@instar/core'
 import type { Database } from '@instar/disk/level'
+import type { LoadedCode } from '../code/load-code.js'
 import { undoneAnswers } from '../sessions/session-records.js'
 import type { StoredMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
-import { listSpaces, spaceNamer, prefixOf, undoSpaceOf } from '../state/spaces.js'
+import { asideSpaceOf, listSpaces, spaceNamer, prefixOf, undoSpaceOf } from '../state/spaces.js'
 import { keepObject, ownFieldsOf, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
 import { writeRecord, type RecordInit } from './record.js'
 import { rolledBack, upgraded } from './take-over.js'
@@ -43,12 +44,16 @@ export interface StateChange {
 }
 
 /** Yields nothing if the state has the plan's version. @throws InstarError HostFailed if the plan does not lead from the state's version */
-export function* changesOf(init: RecordInit, stored: StoredMeta): Generator<StateChange> {
+export function* changesOf(
+  init: RecordInit,
+  stored: StoredMeta,
+  reverse?: LoadedCode['reverse']
+): Generator<StateChange> {
   const { plan } = init
   const meta = withoutStatesOfOtherCode(stored.meta, plan)
   if (meta.current === plan.object.version) return
   if (plan.rollBack === undefined) yield* upgrades(init, { ...stored, meta })
-  else if (plan.rollBack === 'transform') yield* reverses(init, meta)
+  else if (plan.rollBack === 'transform') yield* reverses(init, meta, reverse)
   else yield returnOf(init, meta)
 }
 
@@ -120,7 +125,11 @@ async function withRollback(init: RecordInit, from: StateMeta, { before: _old, .
 }
 
 /** Each version's reverse transform builds the state of the version before (§8). */
-function* reverses(init: RecordInit, start: StateMeta): Generator<StateChange> {
+function* reverses(
+  init: RecordInit,
+  start: StateMeta,
+  code: LoadedCode['reverse'] | undefined
+): Generator<StateChange> {
   const { plan } = init
   let now = start
   for (const step of plan.reverse ?? []) {
@@ -132,7 +141,9 @@ function* reverses(init: RecordInit, start: StateMeta): Generator<StateChange> {
     const spaces = { ...from.spaces, object, past: step.fromRevision === step.toRevision ? from.spaces.past : past }
     const left = listSpaces(from.spaces).filter(space => !listSpaces(spaces).includes(space))
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
-    const to = markUnique(back, left, step.from)
+    const setsAside = code?.get(step.from)?.entries?.setsAside === true
+    const lost = left.map(space => (setsAside && space === from.spaces.object ? asideSpaceOf(object) : space))
+    const to = markUnique(back, lost, step.from)
     const record = (): Promise<StoredMeta> => writeRecord(init, { className: plan.className, meta: to })
     yield { from, to, step, made: { object, past: `${object}.none` }, record }
     now = to

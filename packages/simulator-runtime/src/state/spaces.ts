@@ -20,6 +20,11 @@ export function notesPrefixOf(space: string): ByteKey {
   return prefixOf(`${space}.notes`)
 }
 
+/** Returns the space for the entries that a reverse transform sets aside while it builds `space`. */
+export function asideSpaceOf(space: string): string {
+  return `${space}.lossy`
+}
+
 /**
  * Creates names for the states that one upgrade attempt will build. Each name contains a random number, so that attempts never share a
  * name. A reused name could expose stale data, because a power loss can undo a deletion.

@@ -1,0 +1,116 @@
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Contract, DelegateOf, ObjectOf } from '../contract/contract.js'
+import type { SimulationContext } from './context.js'
+
+/** The values that a validator accepts. Converters work on these, so a field with a default can be absent. */
+type Value<Type extends StandardSchemaV1> = StandardSchemaV1.InferInput<Type>
+
+/** How one type differs between two versions. Create it with {@link change}. */
+export interface Change {
+  readonly from: StandardSchemaV1
+  readonly to: StandardSchemaV1
+  readonly renamed?: Readonly<Record<string, string>>
+  readonly added?: Readonly<Record<string, unknown>>
+  readonly removed?: Readonly<Record<string, unknown>>
+  readonly loses?: string
+  readonly up?: (value: unknown, convert: Convert) => unknown
+  readonly down?: (value: unknown, convert: Convert) => unknown
+}
+
+/** Applies all changes of the upgrade to a value, for example `convert.up(V1.Issue, V2.Issue, issue)`. */
+export interface Convert {
+  /** Converts a value of an old type to a new type. */
+  up<Old extends StandardSchemaV1, New extends StandardSchemaV1>(from: Old, to: New, value: Value<Old>): Value<New>
+  /** Converts a value of a new type to an old type. */
+  down<New extends StandardSchemaV1, Old extends StandardSchemaV1>(from: New, to: Old, value: Value<New>): Value<Old>
+}
+
+/** Converts a whole value. Both functions must be pure and synchronous. In a call, they may throw `Disallowed`. */
+export interface ValueChange<Old, New> {
+  readonly up: (value: Old, convert: Convert) => New
+  readonly down: (value: New, convert: Convert) => Old
+  /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  readonly loses?: string
+}
+
+/**
+ * Converts the fields of an object. `up` and `down` get the whole object, and return only the fields that they compute. Instar converts
+ * each other field that both types have, also if the function returns it unchanged.
+ */
+export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed extends keyof Old> {
+  /** The new name of each renamed field, by its old name. */
+  readonly renamed?: Renamed & Readonly<Record<Exclude<keyof Renamed, keyof Old>, never>>
+  /** The value that each new field has for old callers and old entries. */
+  readonly added?: { readonly [Key in Added]: New[Key] }
+  /** The value that old callers see for each field that the new type drops. */
+  readonly removed?: { readonly [Key in Removed]: Old[Key] }
+  readonly up?: (value: Old, convert: Convert) => NoInfer<Computed<Old, New, Renamed[keyof Renamed] | Added>>
+  readonly down?: (value: New, convert: Convert) => NoInfer<Computed<New, Old, keyof Renamed | Removed>>
+  /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  readonly loses?: string
+}
+
+/** A converter must return each field that only `To` has. It may pass a nested object on in its type of `From`. */
+type Computed<From, To, Explained> = {
+  readonly [Key in keyof To as Exclude<Key, keyof Declared<From> | Explained>]: To[Key]
+} & {
+  readonly [Key in keyof Declared<To>]?:
+    | Declared<To>[Key]
+    | (Key extends keyof From ? Extract<From[Key], object> : never)
+    | undefined
+}
+
+/** An object's type without its index signature. */
+type Declared<T> = { [Key in keyof T as string extends Key ? never : Key]: T[Key] }
+
+/** Whether a validator shows the fields of one object, and is no union, list, record or `json<T>()`. */
+type HasFields<Type extends StandardSchemaV1, T = Value<Type>, Whole = T> = keyof Type extends '~standard'
+  ? false
+  : T extends readonly unknown[] | Date | Uint8Array | string | number
+    ? false
+    : [Whole, T] extends [T, object]
+      ? [keyof Declared<T>] extends [never]
+        ? false
+        : true
+      : false
+
+/**
+ * Says how a type of the old version becomes a type of the new one, and back. Instar applies the change wherever the old contract has
+ * `from` and the new one has `to`, and to the stored data. Pass the validators that the contracts use, because a copy is another type.
+ */
+export function change<
+  Old extends StandardSchemaV1,
+  New extends StandardSchemaV1,
+  const Renamed extends { readonly [Key in keyof Value<Old>]?: keyof Value<New> } = Record<never, never>,
+  Added extends keyof Value<New> = never,
+  Removed extends keyof Value<Old> = never
+>(
+  from: Old,
+  to: New,
+  converter: HasFields<Old> | HasFields<New> extends true
+    ? FieldChange<Value<Old>, Value<New>, Renamed, Added, Removed>
+    : ValueChange<Value<Old>, Value<New>>
+): Change {
+  return { ...(converter as object), from, to }
+}
+
+/**
+ * The types of the stored JSON values. A name is a sublevel, a key, or the beginning of keys up to a `/`. Nested sublevels are joined by
+ * `/`, and `*` stands for any text without `/`. The longest matching name counts.
+ *
+ * Give the old type, or the old and the new one.
+ */
+export type StoredTypes = Readonly<
+  Record<string, StandardSchemaV1 | readonly [old: StandardSchemaV1, next: StandardSchemaV1]>
+>
+
+/** Methods of a derived simulation object that are written by hand. A string refuses every call, with that reason. */
+export type MethodsByHand<Serves extends Contract, Delegate extends Contract> = {
+  readonly [M in keyof Serves['methods']]?:
+    | string
+    | ((
+        args: Parameters<DelegateOf<Serves>[M]>,
+        ctx: SimulationContext<Delegate>,
+        convert: Convert
+      ) => ReturnType<ObjectOf<Serves>[M]>)
+}

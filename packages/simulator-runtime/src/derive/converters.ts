@@ -1,0 +1,164 @@
+// Compiles links to functions that convert values. A part in which nothing changes is passed on as it is, so it costs nothing.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Convert } from '../definition/change.js'
+import { findObjects, isSameType, listLinks, type Link, type Linker, type Pair, type Part } from './link.js'
+import { inspectValidator } from './shapes/inspect.js'
+import { listOptions, type ShapeOf } from './shapes/shape.js'
+import { createOptionFinder, hasFields, type Fields } from './values.js'
+
+/** `up` converts from the old version to the new one. */
+export type Direction = 'up' | 'down'
+/** Returns a converted value, and leaves the given one unchanged. It throws what the author's converters throw. */
+export type Converter = (value: unknown) => unknown
+/** The converters of one type. */
+export type Conversion = Readonly<Record<Direction, Converter>>
+
+/** The converter of a type in which nothing changes. */
+export const unchanged: Converter = value => value
+
+const sides = { up: ['old', 'new'], down: ['new', 'old'] } as const
+
+/** Compiles the links of one linker, each once. */
+export class Converters {
+  readonly #linker: Linker
+  readonly #keepsUndeclared: boolean
+  readonly #compiled = { up: new Map<Link, Converter>(), down: new Map<Link, Converter>() }
+
+  /**
+   * @param use decides about the fields that a type does not declare. A stored entry keeps them, because they are data. A call loses them
+   * as under its own validator, because they can be secrets.
+   */
+  constructor(linker: Linker, use: 'calls' | 'stored') {
+    this.#linker = linker
+    this.#keepsUndeclared = use === 'stored'
+  }
+
+  /** The functions that the author's code gets. */
+  readonly convert: Convert = {
+    up: (from, to, value) => this.#between(from, to, 'up')(value),
+    down: (from, to, value) => this.#between(to, from, 'down')(value)
+  }
+
+  compile(link: Link): Conversion {
+    return { up: this.#converter(link, 'up'), down: this.#converter(link, 'down') }
+  }
+
+  #between(old: StandardSchemaV1, next: StandardSchemaV1, direction: Direction): Converter {
+    return this.#converter(this.#linker.link(inspectValidator(old), inspectValidator(next)), direction)
+  }
+
+  #converter(link: Link | undefined, direction: Direction): Converter {
+    if (link === undefined) return unchanged
+    const compiled = this.#compiled[direction]
+    const known = compiled.get(link)
+    if (known !== undefined) return known
+    // A recursive type needs its own converter before that exists.
+    compiled.set(link, value => converter(value))
+    const converter = listLinks(link).some(changesValues) ? this.#create(link, direction) : unchanged
+    compiled.set(link, converter)
+    return converter
+  }
+
+  #create(link: Link, direction: Direction): Converter {
+    const objects = findObjects(link)
+    if (objects !== undefined) return this.#createForObject(link, objects, direction)
+    if (link.change !== undefined) return this.#authorsConverter(link, direction) ?? unchanged
+    if (link.old.kind === 'list' && link.new.kind === 'list') return this.#createForList(link, direction)
+    return this.#createForUnion(link, direction)
+  }
+
+  #authorsConverter({ change }: Link, direction: Direction): Converter | undefined {
+    const convert = change?.[direction]
+    if (convert === undefined) return undefined
+    return value => {
+      // The copy protects the original from a converter that deletes or sets a field.
+      const converted = convert(hasFields(value) ? { ...value } : value, this.convert)
+      if (!(converted instanceof Promise)) return converted
+      // The error below reports the mistake.
+      converted.catch(() => undefined)
+      throw new TypeError(`\`${direction}\` of ${change?.name} must not be asynchronous`)
+    }
+  }
+
+  #createForObject(link: Link, objects: Pair<ShapeOf<'object'>>, direction: Direction): Converter {
+    const [from, to] = sides[direction]
+    const compute = this.#authorsConverter(link, direction)
+    const defaults = (direction === 'up' ? link.change?.added : link.change?.removed) ?? {}
+    const fields = Object.keys(objects[to].fields).map(key => {
+      const part = link.parts.find(each => each.field?.[to] === key)
+      const convert = this.#converter(part?.link, direction)
+      return { key, source: part?.field?.[from], convert, fallback: ownField(defaults, key) }
+    })
+    const copyUndeclared = this.#createForUndeclared(link, objects[from], direction)
+    return value => {
+      if (!hasFields(value)) return value
+      const computed = (compute?.(value) ?? {}) as Fields
+      const result = copyUndeclared(value)
+      for (const { key, source, convert, fallback } of fields) {
+        const given = source === undefined ? undefined : value[source]
+        let field: unknown
+        if (Object.hasOwn(computed, key) && computed[key] !== given) field = computed[key]
+        else if (source !== undefined) field = convert(given)
+        else if (!Object.hasOwn(result, key))
+          field = typeof fallback === 'object' ? structuredClone(fallback) : fallback
+        if (field !== undefined) result[key] = field
+      }
+      return result
+    }
+  }
+
+  /** Returns a function that makes a new object with the entries of a record, or the undeclared fields of an object. */
+  #createForUndeclared(link: Link, source: ShapeOf<'object'>, direction: Direction): (value: Fields) => Fields {
+    if (source.rest === undefined && !this.#keepsUndeclared) return () => ({})
+    const convertKey = this.#converter(linkOf(link, 'keys'), direction)
+    const convertValue = this.#converter(linkOf(link, 'rest'), direction)
+    return value =>
+      Object.fromEntries(
+        Object.keys(value)
+          .filter(key => !Object.hasOwn(source.fields, key))
+          .map(key => [convertKey(key) as string, convertValue(value[key])])
+      )
+  }
+
+  #createForList(link: Link, direction: Direction): Converter {
+    const items = link.parts.filter(each => each.role === 'item').map(each => this.#converter(each.link, direction))
+    const rest = linkOf(link, 'rest') && this.#converter(linkOf(link, 'rest'), direction)
+    return value => {
+      if (!Array.isArray(value)) return value
+      const result = items.map((convert, i) => convert(value[i]))
+      if (rest !== undefined) for (let i = items.length; i < value.length; i++) result.push(rest(value[i]))
+      // Some validators refuse `undefined` in the place of an absent argument.
+      while (result.length > value.length && result.at(-1) === undefined) result.pop()
+      return result
+    }
+  }
+
+  #createForUnion(link: Link, direction: Direction): Converter {
+    const [from] = sides[direction]
+    const findOption = createOptionFinder(link[from])
+    const converters = new Map(
+      listOptions(link[from]).map(option => {
+        const part = link.parts.find(each => listOptions(each.link[from]).some(one => isSameType(one, option)))
+        return [option, this.#converter(part?.link, direction)]
+      })
+    )
+    return value => {
+      const option = findOption(value)
+      return option === undefined ? value : converters.get(option)?.(value)
+    }
+  }
+}
+
+/** Whether a link itself needs a converter, without regard to its parts. */
+function changesValues({ old, new: next, change, notes }: Link): boolean {
+  return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
+}
+
+function linkOf({ parts }: Link, role: Part['role']): Link | undefined {
+  return parts.find(each => each.role === role)?.link
+}
+
+function ownField(fields: Readonly<Fields>, key: string): unknown {
+  return Object.hasOwn(fields, key) ? fields[key] : undefined
+}

@@ -1,0 +1,180 @@
+// Derives the code of an upgrade from the types of two contracts:
+//
+// 1. `shapes/` reads the structure of each validator.
+// 2. `link.ts` pairs the old and new shapes, and finds where each change applies.
+// 3. `differences.ts` lists what no change explains.
+// 4. `converters.ts` compiles the links to functions.
+// 5. `methods.ts` makes two direct simulation objects of them, and `stored.ts` a transform by entries and its reverse.
+
+import type { Contract } from '../contract/contract.js'
+import type { Change, StoredTypes } from '../definition/change.js'
+import type { SimulationDefinition, UpgradeDefinition } from '../definition/define-upgrade.js'
+import { Converters } from './converters.js'
+import { compareRoots, UnexplainedDifferences, type Comparison } from './differences.js'
+import { Linker, listLinks, type Link, type Pair } from './link.js'
+import { deriveSimulation, linkMethods, type MethodOptions, type MethodPair } from './methods.js'
+import { assertChanges, assertOptions } from './options.js'
+import { inspectContract, type ContractShape } from './shapes/inspect.js'
+import { listShapes, mapNested, mapValues, type Shape } from './shapes/shape.js'
+import {
+  createStoredFinder,
+  deriveReverse,
+  deriveTransform,
+  describeLosses,
+  linkStored,
+  type FindStored
+} from './stored.js'
+
+export { differenceLines, type Comparison, type Difference } from './differences.js'
+
+/** How the code of an upgrade was derived. The build and the check read it. */
+export interface Derivation {
+  /** The methods that both versions have, unless both are written by hand. */
+  readonly methods: readonly MethodPair[]
+  /** The names in `stored`. */
+  readonly stored: readonly string[]
+  readonly findStored: FindStored
+  /** The old fields that the author drops on purpose. */
+  readonly removed: readonly string[]
+  /** The `loses` of each change whose `up` drops data on purpose. */
+  readonly loses: readonly string[]
+  /** What the new contract adds without a change, such as `the method has`. */
+  readonly additions: readonly string[]
+  /** The commands of the new contract that a peer may refuse before its switch. */
+  readonly refusable: readonly string[]
+}
+
+/** The simulation objects between two contracts. */
+export interface DerivedSimulations {
+  readonly future: SimulationDefinition
+  readonly past: SimulationDefinition
+  readonly derivation: Derivation
+}
+
+/** The options of `defineUpgrade` from which its code is derived. A program has no `stored`. */
+export interface DeriveOptions extends MethodOptions {
+  readonly changes: readonly Change[]
+  readonly stored?: StoredTypes
+}
+
+/** Derives the simulation objects, and with `stored` also both transforms. @throws TypeError that lists each unexplained difference */
+export function deriveUpgrade(
+  contracts: Pair<Contract>,
+  options: DeriveOptions
+): DerivedSimulations & Pick<UpgradeDefinition, 'entries' | 'reverse'> {
+  assertOptions(contracts, options)
+  const linker = new Linker(options.changes)
+  const shapes = { old: inspectContract(contracts.old), new: inspectContract(contracts.new) }
+  assertChanges(linker.changes, shapes.old, options.stored)
+  const linked = linkMethods(shapes, linker, options)
+  const known = listLinks(...linked.methods.flatMap(each => [each.args, each.result]))
+  const roots = linkStored(options.stored ?? {}, linker, known)
+  const differences = [...linked.differences, ...compareRoots(roots, linker.changes).differences]
+  if (differences.length > 0) throw new UnexplainedDifferences(differences)
+
+  const derived = deriveSimulations(contracts, linker, linked, options)
+  if (options.stored === undefined) return derived
+  const findStored = createStoredFinder(roots, linker)
+  return {
+    ...derived,
+    derivation: { ...derived.derivation, stored: roots.map(each => each.name), findStored },
+    entries: deriveTransform(findStored),
+    reverse: { entries: deriveReverse(findStored), loses: describeLosses(roots) }
+  }
+}
+
+/** Derives the simulation objects of an extension. It never throws, because the build has compared the contracts. */
+export function deriveExtension(old: Contract, next: Contract): DerivedSimulations {
+  const linker = new Linker()
+  const linked = linkMethods({ old: inspectContract(old), new: inspectContract(next) }, linker)
+  return deriveSimulations({ old, new: next }, linker, linked, {})
+}
+
+function deriveSimulations(
+  contracts: Pair<Contract>,
+  linker: Linker,
+  linked: ReturnType<typeof linkMethods>,
+  options: MethodOptions
+): DerivedSimulations {
+  const converters = new Converters(linker, 'calls')
+  const methods = linked.methods.map(each => ({
+    ...each,
+    args: converters.compile(each.args),
+    result: converters.compile(each.result)
+  }))
+  const simulate = (role: 'past' | 'future') =>
+    deriveSimulation(role, contracts, methods, { ...options, convert: converters.convert })
+  const derivation = {
+    methods,
+    stored: [],
+    findStored: () => undefined,
+    removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
+    loses: linker.changes.flatMap(each => each.loses ?? []),
+    additions: linked.additions,
+    refusable: listRefusable(contracts.new.methods, linked.methods, options)
+  }
+  return { future: simulate('future'), past: simulate('past'), derivation }
+}
+
+function listRefusable(
+  next: Readonly<Record<string, { readonly kind: string }>>,
+  methods: ReadonlyArray<MethodPair<Link>>,
+  { future = {} }: MethodOptions = {}
+): string[] {
+  const canLose = ({ change, notes }: Link): boolean =>
+    notes.length > 0 || (change?.down ?? change?.added) !== undefined
+  return Object.keys(next).filter(name => {
+    if (next[name]?.kind !== 'command') return false
+    if (Object.hasOwn(future, name)) return typeof future[name] === 'string'
+    const pair = methods.find(each => each.new === name)
+    return pair === undefined || listLinks(pair.args).some(canLose)
+  })
+}
+
+/** The shapes of a contract as JSON, so that two processes can compare their contracts. A number stands for that entry of `shapes`. */
+export interface ContractTypes {
+  readonly methods: ContractShape<number>
+  readonly shapes: readonly object[]
+}
+
+/** Returns the types of a contract. Never throws. */
+export function describeContract(contract: Contract): ContractTypes {
+  const methods = inspectContract(contract)
+  const shapes = listShapes(...Object.values(methods).flatMap(each => [each.input, each.output]))
+  const numbers = new Map(shapes.map((shape, i) => [shape, i]))
+  const toNumber = (shape: Shape) => numbers.get(shape) as number & Shape
+  return {
+    methods: mapValues(methods, each => ({ ...each, input: toNumber(each.input), output: toNumber(each.output) })),
+    shapes: shapes.map(shape => mapNested(shape, toNumber))
+  }
+}
+
+/** Compares the methods of two contracts. The new one is an extension if it has additions and no differences. */
+export function compareContractTypes(
+  old: ContractTypes,
+  next: ContractTypes
+): Comparison & Pick<Derivation, 'refusable'> {
+  const shapes = { old: toContractShape(old), new: toContractShape(next) }
+  const { methods, additions, differences } = linkMethods(shapes, new Linker())
+  const moved = methods.filter(each => old.methods[each.old]?.route !== next.methods[each.new]?.route)
+  return {
+    additions,
+    differences: [
+      ...differences,
+      ...moved.map(each => ({
+        path: each.old,
+        what: 'has another HTTP route',
+        stub: 'changes: []',
+        isUncertain: false
+      }))
+    ],
+    refusable: listRefusable(next.methods, methods)
+  }
+}
+
+function toContractShape({ methods, shapes }: ContractTypes): ContractShape {
+  const made = shapes.map(() => ({}) as Shape)
+  const toShape = (number: unknown) => made[number as number] as Shape
+  for (const [i, shape] of shapes.entries()) Object.assign(toShape(i), mapNested(shape as Shape, toShape))
+  return mapValues(methods, each => ({ ...each, input: toShape(each.input), output: toShape(each.output) }))
+}

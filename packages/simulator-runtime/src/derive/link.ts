@@ -1,0 +1,289 @@
+// Walks an old and a new shape side by side. A link says which of their parts belong together, which change applies, and what else differs.
+//
+// A change applies only where the old side has its `from` and the new side has its `to`. Both are found by identity, so a change never
+// reaches another type of equal shape.
+
+import type { Change } from '../definition/change.js'
+import { inspectValidator } from './shapes/inspect.js'
+import {
+  expandUnion,
+  isNullish,
+  isOptional,
+  listOptions,
+  mergeConstraints,
+  shapeWords,
+  unwrap,
+  type Constraints,
+  type Shape,
+  type ShapeOf
+} from './shapes/shape.js'
+import { listTags } from './values.js'
+
+/** One thing for each of the two versions. */
+export interface Pair<T> {
+  readonly old: T
+  readonly new: T
+}
+
+/** A change with the shapes of its two types. */
+export interface TypeChange extends Change, Pair<Shape> {
+  /** Names the change in messages. */
+  readonly name: string
+}
+
+/** An old shape and the new shape at the same place. A recursive type has a cycle of links. */
+export interface Link extends Pair<Shape> {
+  readonly change: TypeChange | undefined
+  readonly parts: Part[]
+  readonly notes: Note[]
+}
+
+/** A link within a link. */
+export interface Part {
+  readonly role: 'field' | 'item' | 'keys' | 'rest' | 'option'
+  /** The part's addition to a path, such as `.title`. */
+  readonly step: string
+  readonly link: Link
+  readonly field?: Pair<string>
+}
+
+/** A difference between the two shapes of a link. */
+export interface Note {
+  /**
+   * - `added`: the new shape has a further optional part.
+   * - `wider`, `narrower`: the new shape accepts more values, or fewer.
+   * - `mismatch`: no value fits both shapes as it is.
+   * - `opaque`: the shapes cannot be compared.
+   */
+  readonly kind: 'added' | 'wider' | 'narrower' | 'mismatch' | 'opaque'
+  /** Completes a sentence that begins with the path. */
+  readonly what: string
+  readonly step?: string
+  /** The field that only one of the shapes has. */
+  readonly field?: Partial<Pair<string>>
+}
+
+/** Links shapes under one list of changes. It links each pair once. */
+export class Linker {
+  readonly changes: readonly TypeChange[]
+  readonly #links = new Map<Shape, Map<Shape, Link>>()
+
+  constructor(changes: readonly Change[] = []) {
+    this.changes = changes.map((each, i) => ({
+      ...each,
+      name: `change ${i + 1}`,
+      old: inspectValidator(each.from),
+      new: inspectValidator(each.to)
+    }))
+  }
+
+  link(old: Shape, next: Shape): Link {
+    const links = this.#links.get(old) ?? new Map<Shape, Link>()
+    const known = links.get(next)
+    if (known !== undefined) return known
+    const change = old === next ? undefined : this.#findChange(old, next)
+    const link: Link = { old, new: next, change, parts: [], notes: [] }
+    this.#links.set(old, links.set(next, link))
+    if (old !== next) this.#compare(link)
+    return link
+  }
+
+  /** Of several changes, the one that names the types themselves wins over one that names their base types. */
+  #findChange(old: Shape, next: Shape): TypeChange | undefined {
+    const distance = (each: TypeChange): number => distanceFrom(each.old, old) + distanceFrom(each.new, next)
+    return this.changes.filter(each => distance(each) < Infinity).sort((a, b) => distance(a) - distance(b))[0]
+  }
+
+  #compare(link: Link): void {
+    const { old, new: next, change, notes } = link
+    const objects = findObjects(link)
+    if (objects !== undefined) this.#compareObjects(link, objects)
+    else if (change !== undefined) return
+    else if (old.kind === 'union' || next.kind === 'union') this.#compareUnions(link)
+    else if (old.kind === 'list' && next.kind === 'list') this.#compareLists(link, old, next)
+    else notes.push(...compareLeaves(old, next))
+  }
+
+  #compareObjects(link: Link, { old, new: next }: Pair<ShapeOf<'object'>>): void {
+    const { renamed = {}, added = {}, removed = {} } = link.change ?? {}
+    const unpaired = new Map(Object.entries(next.fields).filter(([key]) => !Object.hasOwn(added, key)))
+    for (const [key, shape] of Object.entries(old.fields)) {
+      if (Object.hasOwn(removed, key)) continue
+      const newKey = findNewName(renamed, key)
+      const partner = newKey === undefined ? undefined : unpaired.get(newKey)
+      const step = `.${key}`
+      if (newKey === undefined || partner === undefined) {
+        link.notes.push({ kind: 'mismatch', step, what: 'is gone', field: { old: key } })
+        continue
+      }
+      link.parts.push({ role: 'field', step, link: this.link(shape, partner), field: { old: key, new: newKey } })
+      unpaired.delete(newKey)
+    }
+    for (const [key, shape] of unpaired)
+      link.notes.push({ ...noteNewPart(shape), step: `.${key}`, field: { new: key } })
+    if (old.keys && next.keys) link.parts.push({ role: 'keys', step: '[key]', link: this.link(old.keys, next.keys) })
+    if (next.isStrict === true && old.isStrict !== true)
+      link.notes.push({ kind: 'narrower', what: 'now refuses undeclared fields' })
+    this.#compareRests(link, old, next)
+  }
+
+  #compareLists(link: Link, old: ShapeOf<'list'>, next: ShapeOf<'list'>): void {
+    for (let i = 0; i < Math.max(old.items.length, next.items.length); i++) {
+      const [before, after, step] = [old.items[i] ?? old.rest, next.items[i] ?? next.rest, `[${i}]`]
+      if (after === undefined) link.notes.push({ kind: 'mismatch', step, what: 'is gone' })
+      else if (before === undefined) link.notes.push({ ...noteNewPart(after), step })
+      else {
+        link.parts.push({ role: 'item', step, link: this.link(before, after) })
+        if (i >= next.items.length) link.notes.push({ kind: 'wider', step, what: 'can now be absent' })
+        if (i >= old.items.length && !isOptional(after))
+          link.notes.push({ kind: 'narrower', step, what: 'is now required' })
+      }
+    }
+    this.#compareRests(link, old, next)
+  }
+
+  #compareRests(link: Link, old: ShapeOf<'list' | 'object'>, next: ShapeOf<'list' | 'object'>): void {
+    const parts = old.kind === 'list' ? 'further items' : 'undeclared fields'
+    if (old.rest && next.rest) link.parts.push({ role: 'rest', step: '[]', link: this.link(old.rest, next.rest) })
+    else if (old.rest) link.notes.push({ kind: 'narrower', what: `no longer has ${parts}` })
+    else if (next.rest) link.notes.push({ kind: 'wider', what: `now has ${parts}` })
+    link.notes.push(...compareConstraints(old, next))
+  }
+
+  /** Pairs the options: first those of a change, and then the most similar ones. Their order does not matter. */
+  #compareUnions(link: Link): void {
+    const { old, new: next, notes } = link
+    const unpaired = { old: listOptions(old), new: listOptions(next) }
+    const pair = (before: Shape, after: Shape): void => {
+      const [olds, news] = [listOptions(before), listOptions(after)]
+      if (!olds.every(each => hasOption(unpaired.old, each)) || !news.every(each => hasOption(unpaired.new, each)))
+        return
+      unpaired.old = unpaired.old.filter(each => !hasOption(olds, each))
+      unpaired.new = unpaired.new.filter(each => !hasOption(news, each))
+      link.parts.push({ role: 'option', step: '', link: this.link(before, after) })
+    }
+    for (const change of this.changes) {
+      const [before, after] = [findInUnion(old, change.old), findInUnion(next, change.new)]
+      if (before !== undefined && after !== undefined) pair(before, after)
+    }
+    const candidates = unpaired.old
+      .flatMap(before => unpaired.new.map(after => ({ before, after, score: scoreSimilarity(before, after) })))
+      .filter(({ score }) => score > 0)
+    for (const { before, after } of candidates.sort((a, b) => b.score - a.score)) pair(before, after)
+
+    const gone = unpaired.old.filter(each => !listOptions(next).some(option => includesAll(option, each)))
+    const come = unpaired.new.filter(each => !listOptions(old).some(option => includesAll(option, each)))
+    const words = (options: Shape[]): string => options.map(shapeWords).join(' | ')
+    const isReplaced = gone.length > 0 && come.length > 0 && link.parts.every(each => isNullish(each.link.old))
+    if (isReplaced) notes.push({ kind: 'mismatch', what: `was ${words(gone)} and is ${words(come)}` })
+    if (!isReplaced && gone.length > 0) notes.push({ kind: 'narrower', what: `can no longer be ${words(gone)}` })
+    if (!isReplaced && come.length > 0) notes.push({ kind: 'wider', what: `can now be ${words(come)}` })
+    const changed = link.parts.flatMap(({ link: each }) => [...expandUnion(each.old), ...expandUnion(each.new)])
+    const ownConstraints = (shape: Shape): Constraints =>
+      mergeConstraints(expandUnion(shape).filter(each => each.kind === 'union' && !changed.includes(each)))
+    notes.push(...compareConstraints(ownConstraints(old), ownConstraints(next)))
+  }
+}
+
+/** Returns the two objects of a link that is converted field by field. A change of a record converts the whole value. */
+export function findObjects(link: Pair<Shape> & { readonly change: unknown }): Pair<ShapeOf<'object'>> | undefined {
+  const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrap(link.old), unwrap(link.new)]
+  if (old.kind !== 'object' || next.kind !== 'object') return undefined
+  const isWhole = link.change !== undefined && [old, next].some(each => Object.keys(each.fields).length === 0)
+  return isWhole ? undefined : { old, new: next }
+}
+
+/** Returns the new name of a field or a method, or `undefined` if another one takes its name. */
+export function findNewName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
+  if (Object.hasOwn(renamed, name)) return renamed[name]
+  return Object.values(renamed).includes(name) ? undefined : name
+}
+
+/** Lists these links and all links within them, each once. */
+export function listLinks(...roots: Link[]): Link[] {
+  const found = new Set(roots)
+  for (const { parts } of found) for (const { link } of parts) found.add(link)
+  return [...found]
+}
+
+/** Whether a shape is `type`, or was made from it by adding a description or a condition. */
+export function isOfType(shape: Shape, type: Shape): boolean {
+  return distanceFrom(type, shape) < Infinity
+}
+
+/** Whether two shapes come from the same validator. */
+export function isSameType(a: Shape, b: Shape): boolean {
+  return a === b || distanceFrom(a, b) === 0
+}
+
+/** Finds a type among the options of a shape. arktype flattens nested unions, so there a type's own options stand for it. */
+export function findInUnion(shape: Shape, type: Shape): Shape | undefined {
+  const options = listOptions(shape)
+  const isFlattened = type.kind === 'union' && type.options.every(each => hasOption(options, each))
+  return expandUnion(shape).find(each => isOfType(each, type)) ?? (isFlattened ? type : undefined)
+}
+
+function distanceFrom(type: Shape, shape: Shape): number {
+  const index = shape.source?.identities.indexOf(type.source?.identities[0]) ?? -1
+  return index === -1 ? Infinity : index
+}
+
+function hasOption(options: readonly Shape[], option: Shape): boolean {
+  return options.some(each => isSameType(each, option))
+}
+
+function noteNewPart(shape: Shape): Note {
+  return isOptional(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
+}
+
+/** Returns 0 if two options cannot belong together. */
+function scoreSimilarity(old: Shape, next: Shape): number {
+  if (isSameType(old, next)) return 4
+  if (old.kind !== next.kind || ('name' in old && shapeWords(old) !== shapeWords(next))) return 0
+  if (old.kind === 'list' && next.kind === 'list') {
+    const words = ({ items, rest }: typeof old): string => [...items, ...(rest ? [rest] : [])].map(shapeWords).join()
+    return words(old) === words(next) ? 2 : 1
+  }
+  if (old.kind !== 'object' || next.kind !== 'object') return compareConstraints(old, next).length === 0 ? 2 : 1
+  const tags = new Map(listTags(next))
+  if (listTags(old).some(([key, { name }]) => (tags.get(key)?.name ?? name) !== name)) return 0
+  const shared = Object.keys(old.fields).filter(key => Object.hasOwn(next.fields, key))
+  return 1 + shared.length / (1 + Object.keys({ ...old.fields, ...next.fields }).length)
+}
+
+/** Whether `outer` certainly accepts all values of `inner`, which is a literal unless `outer` accepts anything. */
+function includesAll(outer: Shape, inner: Shape): boolean {
+  if (outer.kind === 'any') return true
+  if (inner.kind !== 'literal') return false
+  if (outer.kind !== 'scalar') return outer.kind === 'literal' && outer.name === inner.name
+  const isText = inner.name.startsWith('"')
+  const size = isText ? (JSON.parse(inner.name) as string).length : Number(inner.name)
+  const { min = -Infinity, max = Infinity, rules } = outer
+  return outer.name === (isText ? 'string' : 'number') && rules === undefined && size >= min && size <= max
+}
+
+function compareLeaves(old: Shape, next: Shape): Note[] {
+  for (const each of [old, next])
+    if (each.kind === 'opaque') return [{ kind: 'opaque', what: `cannot be inspected, because ${each.reason}` }]
+  if (old.kind === next.kind && shapeWords(old) === shapeWords(next)) return compareConstraints(old, next)
+  const what = `was ${shapeWords(old)} and is ${shapeWords(next)}`
+  if (includesAll(next, old)) return [{ kind: 'wider', what }]
+  return [{ kind: includesAll(old, next) ? 'narrower' : 'mismatch', what }]
+}
+
+function compareConstraints(old: Constraints, next: Constraints): Note[] {
+  const notes: Note[] = []
+  for (const [side, none] of [
+    ['min', -Infinity],
+    ['max', Infinity]
+  ] as const) {
+    const [before, after] = [old[side] ?? none, next[side] ?? none]
+    if (before === after) continue
+    const what = `has a ${after < before ? 'lower' : 'higher'} ${side}imum`
+    notes.push({ kind: after < before === (side === 'min') ? 'wider' : 'narrower', what })
+  }
+  const onlyIn = ({ rules = [] }: Constraints, other: Constraints) => rules.filter(each => !other.rules?.includes(each))
+  for (const rule of onlyIn(next, old)) notes.push({ kind: 'narrower', what: `has a new rule (${rule})` })
+  for (const rule of onlyIn(old, next)) notes.push({ kind: 'wider', what: `has lost a rule (${rule})` })
+  return notes
+}

@@ -1,0 +1,94 @@
+// Validates what the author gives to a derived upgrade. The compiler finds most of these mistakes, but the build does not run it.
+
+import type { Contract } from '../contract/contract.js'
+import type { Change, StoredTypes } from '../definition/change.js'
+import { findInUnion, findObjects, isSameType, type Pair, type TypeChange } from './link.js'
+import type { MethodOptions } from './methods.js'
+import { inspectValidator, type ContractShape } from './shapes/inspect.js'
+import { listShapes, type Shape } from './shapes/shape.js'
+import { findFlaw } from './values.js'
+
+/** @throws TypeError if an option has the wrong form, or names an unknown method */
+export function assertOptions(
+  contracts: Pair<Contract>,
+  options: MethodOptions & { readonly changes: unknown; readonly stored?: StoredTypes }
+): void {
+  const { changes, stored = {}, renamed = {}, past = {}, future = {} } = options
+  if (!Array.isArray(changes) || !changes.every((each?: Partial<Change>) => [each?.from, each?.to].every(isValidator)))
+    throw new TypeError('`changes` must be a list of change(Old, New, { … }), each with two validators')
+  for (const [name, types] of Object.entries(stored))
+    if (!isValidator(types) && !(Array.isArray(types) && types.length === 2 && types.every(isValidator)))
+      throw new TypeError(`\`stored.${name}\` must be the old validator, or a list of the old and the new one`)
+  if (Object.values(contracts.new.methods).some(each => each.grpc !== undefined))
+    throw new TypeError('`changes` cannot inspect gRPC messages: write `future` and `past` with translate(…)')
+  for (const [role, methods] of Object.entries({ past, future }))
+    if (
+      typeof methods !== 'object' ||
+      Object.values(methods).some(each => !['function', 'string'].includes(typeof each))
+    )
+      throw new TypeError(
+        `beside \`changes\`, \`${role}\` must have the form { method: (args, ctx) => …, other: 'reason' }`
+      )
+  const [old, next] = [contracts.old.methods, contracts.new.methods]
+  assertNames('`renamed`', Object.keys(renamed), old, 'method of the old contract')
+  assertNames('`renamed`', Object.values(renamed), next, 'method of the new contract')
+  assertNames('`past`', Object.keys(past), old, 'method of the old contract')
+  assertNames('`future`', Object.keys(future), next, 'method of the new contract')
+}
+
+/** @throws TypeError if a change is incomplete, ambiguous or without effect */
+export function assertChanges(changes: readonly TypeChange[], old: ContractShape, stored: StoredTypes = {}): void {
+  const used = listShapes(
+    ...Object.values(old).flatMap(each => [each.input, each.output]),
+    ...Object.values(stored).flatMap(types => [types].flat().slice(0, 1).map(inspectValidator))
+  )
+  const separate = 'give each type its own validator, with arktype by .describe(…)'
+  for (const change of changes) {
+    const { name } = change
+    if (isSameType(change.old, change.new)) throw new TypeError(`the two types of ${name} are the same: ${separate}`)
+    const first = changes.find(each => isSameType(each.old, change.old) && isSameType(each.new, change.new))
+    if (first !== change)
+      throw new TypeError(`${first?.name} and ${name} have the same types: merge them, or ${separate}`)
+    if (!used.some(each => findInUnion(each, change.old)))
+      throw new TypeError(
+        `the first type of ${name} occurs neither in the old contract nor in \`stored\`: pass the old validator first, and not a copy of it`
+      )
+    assertConverter(change)
+  }
+}
+
+function assertConverter(change: TypeChange): void {
+  const { name, up, down, renamed = {}, added = {}, removed = {} } = change
+  const objects = findObjects({ ...change, change })
+  if (objects === undefined && (change.renamed ?? change.added ?? change.removed) !== undefined) {
+    const opaque = [change.old, change.new].find(each => each.kind === 'opaque')
+    const cause = opaque?.reason ?? 'they are not two objects'
+    throw new TypeError(`${name} cannot name fields of its types, because ${cause}: write \`up\` and \`down\``)
+  }
+  const needsFunctions = objects === undefined || (up ?? down) !== undefined
+  if (needsFunctions && (typeof up !== 'function' || typeof down !== 'function'))
+    throw new TypeError(`${name} needs both functions, \`up\` and \`down\``)
+  if (objects === undefined) return
+  assertNames(name, [...Object.keys(renamed), ...Object.keys(removed)], objects.old.fields, 'field of its old type')
+  assertNames(name, [...Object.values(renamed), ...Object.keys(added)], objects.new.fields, 'field of its new type')
+  for (const [defaults, { fields }] of [
+    [added, objects.new],
+    [removed, objects.old]
+  ] as const)
+    for (const [key, value] of Object.entries(defaults)) {
+      const flaw = findFlaw(fields[key] as Shape, value)
+      if (typeof flaw === 'string') throw new TypeError(`${name} has an invalid value for ${key} (${flaw})`)
+    }
+}
+
+function assertNames(option: string, names: readonly string[], known: object, what: string): void {
+  for (const [i, name] of names.entries()) {
+    if (!Object.hasOwn(known, name))
+      throw new TypeError(`${option} names ${name}, which is no ${what}: use one of ${Object.keys(known).join(', ')}`)
+    if (names.indexOf(name) < i) throw new TypeError(`${option} names ${name} twice: remove one`)
+  }
+}
+
+function isValidator(given: unknown): boolean {
+  return '~standard' in Object(given)
+}

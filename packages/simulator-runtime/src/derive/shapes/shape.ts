@@ -1,0 +1,186 @@
+// A shape is the structure of a validator, in the same terms for every library. It describes the values that the validator accepts.
+//
+// Standard Schema only validates, and a JSON Schema does not say which named type stands where. So each library has its own reader.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+
+/** A recursive type has a cycle of shapes. */
+export type Shape = Structure & Constraints & { readonly source?: Source }
+
+/** The shape of one kind. */
+export type ShapeOf<Kind extends Shape['kind']> = Extract<Shape, { readonly kind: Kind }>
+
+type Structure =
+  | { readonly kind: 'any' }
+  /** `name` is the value as source text, such as `"open"` or `undefined`. */
+  | { readonly kind: 'literal'; readonly name: string }
+  /** `name` is a result of `typeof`, or a class such as `Date`. */
+  | { readonly kind: 'scalar'; readonly name: string }
+  /** An object or a record. It keeps undeclared fields only if it has `rest`. */
+  | { readonly kind: 'object'; readonly fields: Fields; readonly keys?: Shape; readonly rest?: Shape }
+  /** An array or a tuple. */
+  | { readonly kind: 'list'; readonly items: readonly Shape[]; readonly rest?: Shape }
+  /** An optional value is a union with `undefined`. A wrapper, such as a lazy type, is a union with one option. */
+  | { readonly kind: 'union'; readonly options: readonly Shape[] }
+  /** A validator that cannot be inspected. */
+  | { readonly kind: 'opaque'; readonly reason: string }
+
+type Fields = Readonly<Record<string, Shape>>
+
+/** What a validator demands or does besides its structure. */
+export interface Constraints {
+  /** The inclusive bounds of a number, a date or a length. */
+  readonly min?: number
+  readonly max?: number
+  /** All other conditions. Equal conditions have equal texts. */
+  readonly rules?: readonly string[]
+  /** Set if an object refuses undeclared fields. */
+  readonly isStrict?: boolean
+  /** Set if the validator's output must not be validated again, because code has computed it. */
+  readonly transforms?: boolean
+}
+
+/** The validator from which a shape was read. */
+export interface Source {
+  readonly validator: StandardSchemaV1
+  /** Identifies the validator, and then each validator from which it was made by adding a description or a condition. */
+  readonly identities: readonly unknown[]
+}
+
+/** Reads the validators of one library. */
+export interface Library<Node> {
+  identities(node: Node): readonly unknown[]
+  /** @param inspect returns the shape of a nested validator. In a recursive type, that shape is not complete yet */
+  describe(node: Node, inspect: (nested: Node) => Shape): Shape
+}
+
+/** The rule for a function such as `refine`. Two such functions cannot be compared. */
+export const conditionInCode = 'a condition in code'
+
+/** Returns the shape of one value. */
+export function literal(value: unknown): Shape {
+  return { kind: 'literal', name: literalName(value) }
+}
+
+/** Returns a primitive value as source text. */
+export function literalName(value: unknown): string {
+  if (typeof value === 'string') return JSON.stringify(value)
+  return typeof value === 'bigint' ? `${value}n` : String(value)
+}
+
+/** Returns the shape that accepts the values of any option. */
+export function union(...options: Shape[]): Shape {
+  return { kind: 'union', options }
+}
+
+/** Returns the shape that also accepts `undefined`. */
+export function optional(shape: Shape): Shape {
+  return union(shape, literal(undefined))
+}
+
+/** Returns the shape of an intersection. Only objects with different fields can be merged. */
+export function intersection(parts: readonly Shape[]): Shape {
+  const fields = parts.flatMap(each => (each.kind === 'object' ? Object.entries(each.fields) : []))
+  const isPlain = parts.every(each => each.kind === 'object' && each.rest === undefined)
+  return isPlain && new Map(fields).size === fields.length
+    ? { kind: 'object', fields: Object.fromEntries(fields) }
+    : { kind: 'opaque', reason: 'it is an intersection of other types than objects with different fields' }
+}
+
+/** Returns an inclusive bound. For an exclusive one, that is the next floating-point number. */
+export function bound(side: 'min' | 'max', limit: unknown, isExclusive = false): Constraints {
+  const value = Number(limit)
+  const gap = isExclusive ? Math.max(Math.abs(value) * Number.EPSILON, Number.MIN_VALUE) : 0
+  return { [side]: side === 'min' ? value + gap : value - gap }
+}
+
+/** Returns the constraints of a validator that has all the given ones. */
+export function mergeConstraints(all: readonly Constraints[]): Constraints {
+  const min = Math.max(...all.map(each => each.min ?? -Infinity))
+  const max = Math.min(...all.map(each => each.max ?? Infinity))
+  const rules = all.flatMap(each => each.rules ?? [])
+  return {
+    ...(Number.isFinite(min) && { min }),
+    ...(Number.isFinite(max) && { max }),
+    ...(rules.length > 0 && { rules }),
+    ...(all.some(each => each.transforms) && { transforms: true })
+  }
+}
+
+/** Applies a function to each value of a record. */
+export function mapValues<A, B>(record: Readonly<Record<string, A>>, map: (value: A) => B): Record<string, B> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]))
+}
+
+/** Returns a copy of a shape without its source, in which `map` has replaced each directly nested shape. */
+export function mapNested({ source: _source, ...shape }: Shape, map: (nested: Shape) => Shape): Shape {
+  return {
+    ...shape,
+    ...('fields' in shape && { fields: mapValues(shape.fields, map) }),
+    ...('items' in shape && { items: shape.items.map(map) }),
+    ...('options' in shape && { options: shape.options.map(map) }),
+    ...('keys' in shape && { keys: map(shape.keys) }),
+    ...('rest' in shape && { rest: map(shape.rest) })
+  }
+}
+
+/** Lists these shapes and all shapes within them, each once. */
+export function listShapes(...roots: Shape[]): Shape[] {
+  const found = new Set(roots)
+  for (const shape of found)
+    mapNested(shape, nested => {
+      found.add(nested)
+      return nested
+    })
+  return [...found]
+}
+
+/** Lists a shape, and for a union also its options and theirs, in the order in which a validator tries them. */
+export function expandUnion(shape: Shape, outer: readonly Shape[] = []): Shape[] {
+  if (outer.includes(shape)) return []
+  if (shape.kind !== 'union') return [shape]
+  return [shape, ...shape.options.flatMap(each => expandUnion(each, [...outer, shape]))]
+}
+
+/** Lists the options of a shape that are not unions themselves. */
+export function listOptions(shape: Shape): Shape[] {
+  return expandUnion(shape).filter(each => each.kind !== 'union')
+}
+
+/** Returns the shape inside any wrappers. */
+export function unwrap(shape: Shape): Shape {
+  const [only = shape, ...others] = listOptions(shape)
+  return others.length === 0 ? only : shape
+}
+
+/** Whether a field or an argument of this shape may be left out. */
+export function isOptional(shape: Shape): boolean {
+  return listOptions(shape).some(each => each.kind === 'any' || (each.kind === 'literal' && each.name === 'undefined'))
+}
+
+/** Whether a shape is `null` or `undefined`. */
+export function isNullish(shape: Shape): boolean {
+  return shape.kind === 'literal' && (shape.name === 'null' || shape.name === 'undefined')
+}
+
+/** Describes a shape in a few words, for messages. */
+export function shapeWords(shape: Shape): string {
+  switch (shape.kind) {
+    case 'literal':
+    case 'scalar':
+      return shape.name
+    case 'object': {
+      const fields = Object.entries(shape.fields).map(([key, field]) => {
+        const tag = unwrap(field)
+        return tag.kind === 'literal' ? `${key}: ${tag.name}` : key
+      })
+      return shape.keys === undefined ? `{ ${fields.join(', ')} }` : 'record'
+    }
+    case 'union':
+      return listOptions(shape).map(shapeWords).join(' | ')
+    case 'list':
+    case 'any':
+    case 'opaque':
+      return shape.kind
+  }
+}

@@ -1,0 +1,153 @@
+import {
+  bound,
+  conditionInCode,
+  intersection,
+  literal,
+  mapValues,
+  mergeConstraints,
+  optional,
+  union,
+  type Constraints,
+  type Library,
+  type Shape
+} from './shape.js'
+
+/** The parts of a validator that zod 4 documents for library authors (https://zod.dev/packages/core). */
+interface ZodNode {
+  readonly _zod: {
+    readonly def: Definition
+    readonly parent?: ZodNode
+    readonly values: ReadonlySet<unknown>
+    readonly pattern?: RegExp
+    readonly innerType: ZodNode
+    readonly bag: { readonly Class?: { readonly name: string } }
+  }
+}
+
+type NestedName = 'innerType' | 'element' | 'keyType' | 'valueType' | 'left' | 'right' | 'in' | 'out'
+
+/** Each `type` has only some of these fields. */
+interface Definition extends Check, Readonly<Record<NestedName, ZodNode>> {
+  readonly type: string
+  readonly checks?: ReadonlyArray<{ readonly _zod: { readonly def: Check } }>
+  readonly shape: Readonly<Record<string, ZodNode>>
+  readonly catchall?: ZodNode
+  readonly items: readonly ZodNode[]
+  readonly rest?: ZodNode | null
+  readonly options: readonly ZodNode[]
+}
+
+interface Check {
+  readonly check?: string
+  readonly format?: string
+  readonly pattern?: RegExp
+  readonly inclusive?: boolean
+  readonly value?: number
+  readonly minimum?: number
+  readonly maximum?: number
+  readonly length?: number
+}
+
+/** Reads the validators of zod and zod/mini. */
+export const zod: Library<ZodNode> = {
+  identities: node => [node, ...(node._zod.parent === undefined ? [] : zod.identities(node._zod.parent))],
+  describe(node, inspect) {
+    const { def } = node._zod
+    const structure = describeStructure(node, inspect)
+    // A format such as `z.email()` is a type and a check at once.
+    const checks = [def, ...(def.checks ?? []).map(each => each._zod.def)]
+    return { ...structure, ...mergeConstraints([structure, ...checks.map(describeCheck)]) }
+  }
+}
+
+function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) => Shape): Shape {
+  const { def } = node
+  switch (def.type) {
+    case 'any':
+    case 'unknown':
+      return { kind: 'any' }
+    case 'string':
+    case 'number':
+    case 'bigint':
+      return { kind: 'scalar', name: def.type }
+    case 'template_literal':
+      return { kind: 'scalar', name: 'string', rules: [`regex ${String(node.pattern)}`] }
+    case 'date':
+      return { kind: 'scalar', name: 'Date' }
+    case 'boolean':
+      return union(literal(true), literal(false))
+    case 'null':
+      return literal(null)
+    case 'undefined':
+    case 'void':
+      return literal(undefined)
+    case 'never':
+      return union()
+    case 'literal':
+    case 'enum':
+      return union(...[...node.values].map(literal))
+    case 'object': {
+      const [fields, { catchall }] = [mapValues(def.shape, inspect), def]
+      if (catchall?._zod.def.type === 'never') return { kind: 'object', fields, isStrict: true }
+      return { kind: 'object', fields, ...(catchall && { rest: inspect(catchall) }) }
+    }
+    case 'record':
+      return { kind: 'object', fields: {}, keys: inspect(def.keyType), rest: inspect(def.valueType) }
+    case 'array':
+      return { kind: 'list', items: [], rest: inspect(def.element) }
+    case 'tuple':
+      return { kind: 'list', items: def.items.map(inspect), ...(def.rest && { rest: inspect(def.rest) }) }
+    case 'union':
+      return union(...def.options.map(inspect))
+    case 'intersection':
+      return intersection([inspect(def.left), inspect(def.right)])
+    case 'optional':
+    case 'default':
+    case 'prefault':
+    case 'catch':
+      return optional(inspect(def.innerType))
+    case 'nonoptional': {
+      const inner = def.innerType._zod.def
+      return union(inspect(inner.type === 'optional' ? inner.innerType : def.innerType))
+    }
+    case 'nullable':
+      return union(inspect(def.innerType), literal(null))
+    case 'readonly':
+      return union(inspect(def.innerType))
+    case 'lazy':
+      return union(inspect(node.innerType))
+    case 'pipe':
+      // `z.preprocess` accepts any input, so its output says more.
+      return { ...union(inspect(def.in._zod.def.type === 'transform' ? def.out : def.in)), transforms: true }
+    default:
+      return node.bag.Class === undefined
+        ? { kind: 'opaque', reason: `z.${def.type}() does not show its structure` }
+        : { kind: 'scalar', name: node.bag.Class.name }
+  }
+}
+
+function describeCheck({ check, format, pattern, inclusive, value, minimum, maximum, length }: Check): Constraints {
+  switch (check) {
+    case undefined:
+    case 'describe':
+    case 'meta':
+      return {}
+    case 'greater_than':
+    case 'min_length':
+      return bound('min', value ?? minimum, inclusive === false)
+    case 'less_than':
+    case 'max_length':
+      return bound('max', value ?? maximum, inclusive === false)
+    case 'length_equals':
+      return { ...bound('min', length), ...bound('max', length) }
+    case 'custom':
+      return { rules: [conditionInCode] }
+    case 'overwrite':
+      return { rules: ['a normalization such as trim'] }
+    default: {
+      // The pattern of a built-in format, such as `email`, changes between releases of zod.
+      const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value
+      return { rules: [`${format ?? check} ${String(detail ?? '')}`.trim()] }
+    }
+  }
+}

@@ -1,0 +1,213 @@
+// Derives the transform by entries and its reverse from the stored types.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { StoredTypes } from '../definition/change.js'
+import type { EntriesTransform } from '../definition/entries.js'
+import type { ReverseEntries } from '../definition/reverse.js'
+import type { MappedEntry, MappingWrites } from '../definition/twin.js'
+import { Converters, unchanged, type Conversion } from './converters.js'
+import type { Root } from './differences.js'
+import { findInUnion, findObjects, isOfType, listLinks, type Link, type Linker } from './link.js'
+import { inspectValidator } from './shapes/inspect.js'
+import { listShapes, mapNested, type Shape } from './shapes/shape.js'
+import { findFlaw, findLoss } from './values.js'
+
+/** The converters of the entries below one name of `stored`. */
+export interface StoredType extends Conversion {
+  readonly name: string
+  /** Whether a change within the type has `removed` or `loses`. */
+  readonly losesOnPurpose: boolean
+  /** Validates a value with the old or the new type, and returns the first complaint. */
+  findFlaw(side: 'old' | 'new', value: unknown): Promise<string | undefined>
+}
+
+/** Returns the type of an entry, or `undefined` if `stored` does not name the entry. */
+export type FindStored = (entry: MappedEntry) => StoredType | undefined
+
+/**
+ * Links each stored type to its new type.
+ *
+ * @param known the links within the contracts, which show what has become of a type
+ * @throws TypeError if the author must name the new type
+ */
+export function linkStored(stored: StoredTypes, linker: Linker, known: readonly Link[]): Root[] {
+  return Object.entries(stored).map(([name, types]) => {
+    const [old, next] = ([types].flat() as StandardSchemaV1[]).map(inspectValidator) as [Shape, Shape?]
+    const refuse = (cause: string): never => {
+      throw new TypeError(
+        `the new type of \`stored.${name}\` is not certain, because ${cause}: name both types, as in stored: { '${name}': [Old, New] }`
+      )
+    }
+    return { name, role: 'stored', link: linker.link(old, next ?? inferNewShape(old, linker, known, refuse)) }
+  })
+}
+
+/** Replaces each type within a stored one by its successor. */
+function inferNewShape(root: Shape, linker: Linker, known: readonly Link[], refuse: (cause: string) => never): Shape {
+  const { changes } = linker
+  const inferred = new Map<Shape, Shape>()
+
+  function listSuccessors(shape: Shape): Shape[] {
+    const changed = changes.filter(each => isOfType(shape, each.old)).map(each => each.new)
+    // Contracts share a type such as `z.string()` between unrelated places, so only an object shows its successor there.
+    if (changed.length === 0 && shape.kind !== 'object') return []
+    const linked = known.filter(each => each.old === shape).map(each => each.change?.new ?? each.new)
+    return [...new Set([...changed, ...linked])]
+  }
+
+  function infer(shape: Shape): Shape {
+    const [successor = inferred.get(shape), ...others] = listSuccessors(shape)
+    if (others.length > 0) refuse('one old type in it has become several new ones')
+    if (successor !== undefined) return successor
+    if (shape.kind === 'opaque') refuse(`it cannot be inspected (${shape.reason})`)
+    const base = changes.find(each => sharesFields(shape, linker.link(each.old, each.new)))
+    if (base !== undefined) refuse(`a type in it is built from the fields of ${base.name}`)
+    const copy = {} as Shape
+    inferred.set(shape, copy)
+    Object.assign(copy, mapNested(shape, infer))
+    // Keep the validator if nothing changes within it.
+    if (listShapes(shape).every(each => listSuccessors(each).every(next => next === each))) inferred.set(shape, shape)
+    return inferred.get(shape) as Shape
+  }
+
+  if (root.source?.validator['~standard'].vendor !== 'arktype') return infer(root)
+  const isChanged = (shape: Shape): boolean =>
+    changes.some(each => findInUnion(shape, each.old)) || listSuccessors(shape).some(next => next !== shape)
+  return listShapes(root).some(isChanged) ? refuse('arktype makes one type of all types with the same shape') : root
+}
+
+/** Whether a shape looks like the result of `extend`, `pick` or `omit` on a changed type. */
+function sharesFields(shape: Shape, link: Link): boolean {
+  const base = findObjects(link)?.old
+  if (base === undefined || shape.kind !== 'object') return false
+  const [own, inherited] = [Object.keys(shape.fields), Object.keys(base.fields)]
+  const shared = own.filter(key => shape.fields[key] === base.fields[key])
+  return (
+    own.length !== inherited.length && shared.length > 0 && shared.length === Math.min(own.length, inherited.length)
+  )
+}
+
+/** Compiles the stored types. */
+export function createStoredFinder(roots: readonly Root[], linker: Linker): FindStored {
+  const converters = new Converters(linker, 'stored')
+  const types = roots
+    .toSorted((a, b) => b.name.length - a.name.length)
+    .map(({ name, link }) => ({
+      name,
+      pattern: new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`),
+      ...converters.compile(link),
+      losesOnPurpose: listLinks(link).some(({ change }) => (change?.removed ?? change?.loses) !== undefined),
+      findFlaw: async (side: 'old' | 'new', value: unknown) => findFlaw(link[side], value)
+    }))
+  return entry => {
+    const path = entryPath(entry)
+    return types.find(each => each.pattern.test(path))
+  }
+}
+
+/** Returns the transform. It throws if an entry cannot be converted and converted back, so that the rehearsal stops the upgrade. */
+export function deriveTransform(findStored: FindStored): EntriesTransform {
+  return {
+    startsEmpty: true,
+    async entries(entry, { newState }) {
+      const type = findStored(entry)
+      if (type === undefined || type.up === unchanged) return putEntry(newState, entry)
+      try {
+        const converted = await convertValid(type, 'up', entry.value)
+        const lost = findLoss(entry.value, JSON.parse(await convertValid(type, 'down', JSON.parse(converted))))
+        if (lost !== undefined && !type.losesOnPurpose)
+          throw new TypeError(
+            `\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`
+          )
+        return await putEntry(newState, entry, converted)
+      } catch (cause) {
+        const flaw = await findOldFlaw(type, entry)
+        const why =
+          flaw === undefined ? errorWords(cause) : `it does not have the type of \`stored.${type.name}\` (${flaw})`
+        throw new TypeError(`the entry ${JSON.stringify(entryPath(entry))} cannot be converted: ${why}`, { cause })
+      }
+    }
+  }
+}
+
+/** Returns the reverse transform. It never throws, because one entry must not block a rollback (R22). */
+export function deriveReverse(findStored: FindStored): ReverseEntries {
+  return {
+    setsAside: true,
+    async entries(entry, { oldState, aside }) {
+      const type = findStored(entry)
+      if (type === undefined || type.down === unchanged) return putEntry(oldState, entry)
+      const converted = attempt(() => JSON.stringify(type.down(entry.value)))
+      if (converted !== undefined) await putEntry(oldState, entry, converted)
+      const isRecoverable = attempt(() => {
+        const [original, restored] = [entry.value, type.up(JSON.parse(converted ?? ''))]
+        return (findLoss(original, restored) ?? findLoss(restored, original)) === undefined
+      })
+      if (isRecoverable !== true) await putEntry(aside, entry)
+    }
+  }
+}
+
+/** Says what the reverse transform can lose, for the plan. */
+export function describeLosses(roots: readonly Root[]): string {
+  const [lost, dropped] = [new Set<string>(), new Set<string>()]
+  for (const { name, link: root } of roots)
+    for (const { change, notes } of listLinks(root)) {
+      const optional = notes.flatMap(({ kind, field, step }) =>
+        kind === 'added' ? (field?.new ?? `item ${step}`) : []
+      )
+      for (const field of [...Object.keys(change?.added ?? {}), ...optional]) lost.add(`${field} in ${name}`)
+      if (change?.down !== undefined) lost.add(`any detail of ${name} that \`down\` drops`)
+      for (const field of Object.keys(change?.removed ?? {})) dropped.add(`${field} in ${name}`)
+      if (change?.loses !== undefined) dropped.add(change.loses)
+    }
+  const list = (names: Set<string>): string => [...names].join(', ').replace(/^(.{100}).+$/s, '$1…')
+  const losses = [
+    ...(lost.size === 0 ? [] : [`${list(lost)} (the original entries are set aside)`]),
+    ...(dropped.size === 0 ? [] : [`${list(dropped)} (already lost in the upgrade)`])
+  ]
+  return losses.join('; ') || 'nothing'
+}
+
+/** Returns the converted value as JSON. It validates the value as the class will read it. */
+async function convertValid(type: StoredType, direction: 'up' | 'down', value: unknown): Promise<string> {
+  const json = JSON.stringify(type[direction](value) ?? null)
+  const flaw = await type.findFlaw(direction === 'up' ? 'new' : 'old', JSON.parse(json))
+  if (flaw !== undefined) throw new TypeError(`\`${direction}\` gives an invalid value (${flaw})`)
+  return json
+}
+
+async function findOldFlaw(type: StoredType, entry: MappedEntry): Promise<string | undefined> {
+  const value = attempt(() => entry.value)
+  return value === undefined ? 'it is not JSON' : type.findFlaw('old', value)
+}
+
+/** Writes an entry under the same bytes of its key, with its own value or with another one. */
+function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Promise<void> {
+  const { key, value } = entry.decode<Uint8Array>({ keyEncoding: 'view', valueEncoding: 'view' })
+  // A key such as `!a b!c` looks like one in a sublevel, but `sublevel` would refuse that name.
+  const prefix = Array.from(entry.sublevel.map(name => `!${name}!`).join(''), each => each.charCodeAt(0))
+  const valueEncoding = json === undefined ? 'view' : 'utf8'
+  return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })
+}
+
+function entryPath({ sublevel, key }: MappedEntry): string {
+  return [...sublevel, key].join('/')
+}
+
+function escapeRegExp(text: string): string {
+  return text.replace(/[\\^$.+?()[\]{}|]/g, '\\$&')
+}
+
+function errorWords(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}
+
+function attempt<T>(run: () => T): T | undefined {
+  try {
+    return run()
+  } catch {
+    // Each caller handles the missing value.
+    return undefined
+  }
+}

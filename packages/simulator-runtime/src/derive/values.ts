@@ -1,0 +1,183 @@
+// Functions that look at values through their shapes.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { isNullish, listOptions, listShapes, literalName, unwrap, type Shape } from './shapes/shape.js'
+
+/** A plain object. */
+export type Fields = Record<string, unknown>
+
+/** A promise only if a validator or a method is asynchronous, because each promise delays a call. */
+export type MaybePromise<T> = T | Promise<T>
+
+/** Applies a function to a value, at once if the value is no promise. */
+export function andThen<A, B>(value: MaybePromise<A>, next: (value: A) => MaybePromise<B>): MaybePromise<B> {
+  return value instanceof Promise ? value.then(next) : next(value)
+}
+
+/** Whether a value is an object with fields, and no list, date or bytes. */
+export function hasFields(value: unknown): value is Fields {
+  if (typeof value !== 'object' || value === null) return false
+  return !Array.isArray(value) && !ArrayBuffer.isView(value) && !(value instanceof Date)
+}
+
+/** Returns the path of the first part of `given` that `other` lacks or has changed, such as `.author.name`. `other` may have more fields. */
+export function findLoss(given: unknown, other: unknown): string | undefined {
+  if (given === undefined || given === other || Object.is(given, other)) return undefined
+  if (given instanceof Date) return other instanceof Date && +given === +other ? undefined : ''
+  if (given instanceof Uint8Array && other instanceof Uint8Array)
+    return given.length === other.length && given.every((byte, i) => byte === other[i]) ? undefined : ''
+  if (Array.isArray(given) && Array.isArray(other))
+    return given.length === other.length ? findLostItem(given, other) : ''
+  if (!hasFields(given) || !hasFields(other)) return ''
+  for (const key in given) {
+    const lost = findLoss(given[key], other[key])
+    if (lost !== undefined) return `.${key}${lost}`
+  }
+  return undefined
+}
+
+/** Like {@link findLoss}, but `other` may have more items. */
+export function findLostItem(given: readonly unknown[], other: readonly unknown[]): string | undefined {
+  for (let i = 0; i < given.length; i++) {
+    const lost = findLoss(given[i], other[i])
+    if (lost !== undefined) return `[${i}]${lost}`
+  }
+  return undefined
+}
+
+/** Describes the first complaint of a validator. */
+export function issueWords([issue]: readonly StandardSchemaV1.Issue[]): string {
+  const path = Array.from(issue?.path ?? [], part => String(typeof part === 'object' ? part.key : part)).join('.')
+  return `${path === '' ? '' : `${path}: `}${issue?.message ?? 'invalid'}`
+}
+
+/** Validates a value, and returns the first complaint. A shape without a validator of its own uses those of its parts. */
+export function findFlaw(shape: Shape, value: unknown): MaybePromise<string | undefined> {
+  if (shape.source !== undefined)
+    return andThen(shape.source.validator['~standard'].validate(value), ({ issues }) => issues && issueWords(issues))
+  if (shape.kind === 'union')
+    return andThen(settle(shape.options.map(each => findFlaw(each, value))), flaws =>
+      flaws.includes(undefined) ? undefined : flaws[0]
+    )
+  if (!hasKind(shape, value)) return `expected ${'name' in shape ? shape.name : shape.kind}`
+  const flaws = listParts(shape, value).map(([key, part]) =>
+    andThen(findFlaw(part, (value as Fields)[key]), flaw => flaw && `${key}: ${flaw}`)
+  )
+  return andThen(settle(flaws), each => each.find(Boolean))
+}
+
+function settle<T>(values: Array<MaybePromise<T>>): MaybePromise<T[]> {
+  return values.some(each => each instanceof Promise) ? Promise.all(values) : (values as T[])
+}
+
+/** Returns the key and the shape of each part of an object or a list. */
+function listParts(shape: Shape, value: unknown): Array<[string, Shape]> {
+  if (shape.kind !== 'object' && shape.kind !== 'list') return []
+  const [declared, { rest }] = [shape.kind === 'object' ? shape.fields : shape.items, shape]
+  const others = Object.keys(value as object).filter(key => !Object.hasOwn(declared, key))
+  return [...Object.entries(declared), ...(rest === undefined ? [] : others.map((key): [string, Shape] => [key, rest]))]
+}
+
+function hasKind(shape: Shape, value: unknown): boolean {
+  switch (shape.kind) {
+    case 'literal':
+      return (typeof value !== 'object' || value === null) && literalName(value) === shape.name
+    case 'scalar':
+      return /^[A-Z]/.test(shape.name)
+        ? value instanceof Date || ArrayBuffer.isView(value)
+        : typeof value === shape.name
+    case 'object':
+      return hasFields(value)
+    case 'list':
+      return Array.isArray(value)
+    case 'any':
+    case 'opaque':
+    case 'union':
+      return true
+  }
+}
+
+/** Returns a function that finds the option of a union to which a value belongs. It validates only if kinds and tags do not decide. */
+export function createOptionFinder(shape: Shape): (value: unknown) => Shape | undefined {
+  const options = listOptions(shape).map(option => ({ option, tags: listTags(option) }))
+  return value => {
+    const candidates = options.filter(
+      ({ option, tags }) => hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as Fields)[key]))
+    )
+    if (candidates.length <= 1) return candidates[0]?.option
+    return candidates.find(({ option }) => isValidNow(option, value))?.option
+  }
+}
+
+function isValidNow(shape: Shape, value: unknown): boolean {
+  const flaw = findFlaw(shape, value)
+  if (!(flaw instanceof Promise)) return flaw === undefined
+  // The error below reports the problem.
+  flaw.catch(() => undefined)
+  throw new TypeError(
+    'only an asynchronous validator separates the options of a union: give each option a literal field'
+  )
+}
+
+/** Lists the fields of an object that have one fixed value. They separate the options of a discriminated union. */
+export function listTags(shape: Shape): Array<[key: string, tag: Shape & { readonly name: string }]> {
+  if (shape.kind !== 'object') return []
+  return Object.entries(shape.fields).flatMap(([key, field]) => {
+    const tag = unwrap(field)
+    return tag.kind === 'literal' ? [[key, tag]] : []
+  })
+}
+
+/**
+ * Returns a validator whose output can be validated again. It fills in defaults and trims as `validator` does, but leaves the input of each
+ * transform as it is. Otherwise a transform would run once for each version through which a call passes.
+ */
+export function withoutTransforms(validator: StandardSchemaV1, shape: Shape): StandardSchemaV1['~standard'] {
+  const standard = validator['~standard']
+  const affected = new Set(listShapes(shape).filter(each => listShapes(each).some(part => part.transforms)))
+  if (affected.size === 0) return standard
+
+  function restore(part: Shape, output: unknown, input: unknown): unknown {
+    if (!affected.has(part)) return output
+    if (part.transforms === true || typeof input !== 'object' || input === null) return input
+    if (part.kind === 'union') {
+      const [only, ...others] = part.options.filter(each => !isNullish(each))
+      return only === undefined || others.length > 0 ? input : restore(only, output, input)
+    }
+    const copy = (Array.isArray(output) ? [...(output as unknown[])] : { ...(output as Fields) }) as Fields
+    for (const [key, nested] of listParts(part, copy)) {
+      if (!Object.hasOwn(copy, key)) continue
+      copy[key] = restore(nested, copy[key], (input as Fields)[key])
+      if (copy[key] === undefined) Reflect.deleteProperty(copy, key)
+    }
+    return copy
+  }
+  const validate = (input: unknown) =>
+    andThen(standard.validate(input), result =>
+      result.issues ? result : { value: restore(shape, result.value, input) }
+    )
+  return Object.create(standard, { validate: { value: validate } }) as typeof standard
+}
+
+/** Returns a value with all fields of a shape. It ignores the constraints. */
+export function sampleValue(shape: Shape, outer: readonly Shape[] = []): unknown {
+  if (outer.includes(shape)) return undefined
+  const sample = (nested: Shape): unknown => sampleValue(nested, [...outer, shape])
+  switch (shape.kind) {
+    case 'literal':
+      return /^(undefined|-?\d+n)$/.test(shape.name) ? undefined : JSON.parse(shape.name)
+    case 'scalar':
+      return { number: 1, bigint: 1n, string: 'a b', Date: new Date(0) }[shape.name] ?? new Uint8Array(1)
+    case 'object':
+      return Object.fromEntries(Object.entries(shape.fields).map(([key, field]) => [key, sample(field)]))
+    case 'list':
+      return shape.items.map(sample)
+    case 'union': {
+      const option = listOptions(shape).find(each => !isNullish(each))
+      return option && sample(option)
+    }
+    case 'any':
+    case 'opaque':
+      return {}
+  }
+}
