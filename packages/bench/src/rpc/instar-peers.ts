@@ -5,12 +5,13 @@ import { fixture } from '../fixture.js'
 /**
  * The kinds of peers that are measured.
  * - `chain` has eight simulation objects that pass calls on.
+ * - `derived` has one simulation object that converts records.
  * - `twin` keeps a second complete state for another version, and runs every command on both states.
  * - `disk` writes every command to the disk before it answers. The other kinds do not wait for the disk.
  * - `relayed` is called through a second peer. The measured processor time leaves out that relay.
  * - `unsandboxed` is like `chain`, but has no sandbox.
  */
-export type PeerKind = 'chain' | 'twin' | 'disk' | 'relayed' | 'unsandboxed'
+export type PeerKind = 'chain' | 'derived' | 'twin' | 'disk' | 'relayed' | 'unsandboxed'
 
 interface StartedPeer {
   readonly ticket: string
@@ -21,6 +22,7 @@ interface StartedPeer {
 const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
   chain: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
   unsandboxed: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
+  derived: { durability: 'os', upgrade: fixture('bench-derived'), upgrades: 1 },
   twin: { durability: 'os', upgrade: fixture('bench-twin'), upgrades: 1 },
   disk: { durability: 'disk', upgrades: 0 },
   relayed: { durability: 'os', upgrades: 0 }
@@ -54,7 +56,8 @@ export class InstarPeers {
     const { durability, upgrade, upgrades } = kinds[kind]
     this.#progress(`starting a peer (durability ${durability})`)
     this.#signal.throwIfAborted()
-    const network = await createLocalNetwork({ classes: [fixture('bench-class')], durability })
+    const classes = [fixture(kind === 'derived' ? 'bench-records' : 'bench-class')]
+    const network = await createLocalNetwork({ classes, durability })
     this.#networks.push(network)
     this.#signal.throwIfAborted()
     if (kind === 'relayed') return startBehindRelay(network)

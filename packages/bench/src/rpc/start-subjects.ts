@@ -21,13 +21,14 @@ export interface Subjects {
 export const grpcName = 'grpc-js'
 export const bareName = 'Instar without versions, query'
 export const directName = 'Instar, query'
+export const recordName = 'Instar, record'
 
 type SubjectPlan =
   | { readonly name: string; readonly served: ServedKind }
   | {
       readonly name: string
       readonly peer: PeerKind
-      readonly method: 'echo' | 'write'
+      readonly method: 'echo' | 'write' | 'record'
       /** The version that is called. Each version after the first adds one simulation object through which the call must pass. */
       readonly version: number
     }
@@ -43,6 +44,8 @@ export const subjectPlans: readonly SubjectPlan[] = [
   { name: 'Instar, query, relayed', peer: 'relayed', method: 'echo', version: 1 },
   { name: 'Instar, query, 1 hop', peer: 'chain', method: 'echo', version: 2 },
   { name: 'Instar, query, 8 hops', peer: 'chain', method: 'echo', version: 9 },
+  { name: recordName, peer: 'derived', method: 'record', version: 1 },
+  { name: 'Instar, record, derived', peer: 'derived', method: 'record', version: 2 },
   { name: 'Instar, command (os)', peer: 'chain', method: 'write', version: 1 },
   { name: 'Instar, command (os), 1 hop', peer: 'chain', method: 'write', version: 2 },
   { name: 'Instar, command (os), 8 hops', peer: 'chain', method: 'write', version: 9 },

@@ -7,6 +7,7 @@ import {
   bareName,
   directName,
   grpcName,
+  recordName,
   startSubjects,
   subjectPlans,
   type Subject,
@@ -61,7 +62,7 @@ export const rpcSuite: Suite = {
           }
         )
         const units = unitsOf(samples.values())
-        const baselines = others === undefined ? [grpcName, bareName, directName] : [grpcName]
+        const baselines = others === undefined ? [grpcName, bareName, directName, recordName] : [grpcName]
         const compared = { suite: 'rpc', samples, units, baselines, caseOf }
         for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
       }

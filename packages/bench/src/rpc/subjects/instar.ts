@@ -1,4 +1,5 @@
 import { connect } from '@instar/client'
+import { newRecords, oldRecords } from '../../fixtures/bench-records.js'
 import { bench } from '../../fixtures/contract.js'
 import type { Echo } from '../../measurement/drive.js'
 import type { Target } from './target.js'
@@ -14,6 +15,14 @@ export async function connectInstar({
   version
 }: Extract<Target, { kind: 'instar' }>): Promise<Echo> {
   const client = await connect({ ticket })
+  if (method === 'record' && version === 1) {
+    const records = client.object(oldRecords, peer, { version })
+    return async payload => (await records.echo({ id: 1, name: 'Ada Byron', payload })).payload
+  }
+  if (method === 'record') {
+    const records = client.object(newRecords, peer, { version })
+    return async data => (await records.echo({ id: 1, given: 'Ada', family: 'Byron', data })).data
+  }
   const object = client.object(bench, peer, { version })
   return method === 'echo' ? bytes => object.echo(bytes) : bytes => object.write(bytes)
 }

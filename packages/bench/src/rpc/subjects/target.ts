@@ -6,7 +6,7 @@ export type Target =
       readonly kind: 'instar'
       readonly ticket: string
       readonly peer: string
-      readonly method: 'echo' | 'write'
+      readonly method: 'echo' | 'write' | 'record'
       readonly version: number
     }
 
