@@ -132,11 +132,11 @@ export interface DerivedUpgradeInit<From extends Contract, To extends Contract> 
   /** The stored types. A class must have this option, even if nothing changes there. All other entries are copied unchanged. */
   readonly stored?: StoredTypes
   /** The new name of each renamed method, by its old name. */
-  readonly renamed?: { readonly [M in keyof NoInfer<From>['methods']]?: keyof NoInfer<To>['methods'] }
+  readonly renamed?: { readonly [M in keyof From['methods']]?: keyof To['methods'] }
   /** Methods of the new contract that are written by hand, for a peer that still runs the old class. */
-  readonly future?: MethodsByHand<NoInfer<To>, NoInfer<From>>
+  readonly future?: MethodsByHand<To, From>
   /** Methods of the old contract that are written by hand, for a peer that runs the new class. */
-  readonly past?: MethodsByHand<NoInfer<From>, NoInfer<To>>
+  readonly past?: MethodsByHand<From, To>
   /** Replaces `stored` if the layout of the state changes, or if `to` is a program. */
   readonly transform?: Transform | EntriesTransform
   /** The reverse of `transform`. */

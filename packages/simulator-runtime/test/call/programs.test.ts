@@ -4,8 +4,10 @@ import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
-import { defineContract, defineProgram, defineUpgrade, get, json, post, translate } from '../../src/index.js'
+import { z } from 'zod'
+import { change, defineContract, defineProgram, defineUpgrade, get, json, post, translate } from '../../src/index.js'
 import { createTestObject, type TestObjectInit } from '../../src/testing/index.js'
 
 let directory: string
@@ -35,16 +37,33 @@ async function open(init: Omit<TestObjectInit, 'directory'>) {
   return object
 }
 
-async function serving(listener: RequestListener) {
+async function serving(listener: RequestListener, versions: TestObjectInit['versions'] = [first, second]) {
   const server = createServer(listener).listen(0, '127.0.0.1')
   await once(server, 'listening')
   onTestFinished(() => void server.close())
-  const object = await open({ versions: [first, second], programPort: (server.address() as AddressInfo).port })
+  const object = await open({ versions, programPort: (server.address() as AddressInfo).port })
   await object.introduce(2)
   return object
 }
 
 describe('a program', () => {
+  it('gets derived translators for the bodies and queries of its routes', async () => {
+    const [Old, New] = [z.object({ text: z.string() }), z.object({ content: z.string() })]
+    const query = z.object({ page: z.coerce.number().optional() })
+    const old = defineContract('Notes', { add: post('/notes/{id}', Old, z.array(Old), { query }) })
+    const next = defineContract('Notes', {
+      add: post('/v2/notes/{id}', New, z.array(New), { query: query.extend({ draft: z.string().optional() }) })
+    })
+    const changes = [change(Old, New, { renamed: { text: 'content' } })]
+    const object = await serving(
+      (request, response) => void text(request).then(body => response.end(`[${body},{"text":"${request.url}"}]`)),
+      [defineProgram(old, options), defineUpgrade({ from: old, to: defineProgram(next, options), changes })]
+    )
+    const add = (given: object) => object.at(2, next).add({ id: 7, query: given, body: { content: 'a' } })
+    expect(await add({ page: '2' })).toEqual([{ content: 'a' }, { content: '/notes/7?page=2' }])
+    await expect(add({ draft: 'yes' })).rejects.toThrow('cannot keep the value of arguments[0].query.draft')
+  })
+
   it('answers translated and shared routes, and refuses disallowed ones', async () => {
     const object = await serving(({ method, url }, response) =>
       response.end(method === 'GET' ? JSON.stringify(url) : '')

@@ -143,7 +143,7 @@ describe('derived simulation objects', () => {
   })
 
   it('use the methods that are written by hand', async () => {
-    const upgrade = defineUpgrade({
+    const upgrade = defineUpgrade<typeof first, typeof second>({
       ...parts,
       future: { purge: (_args, ctx) => ctx.delegate.forget('admin') },
       past: {
