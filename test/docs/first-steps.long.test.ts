@@ -21,10 +21,11 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   const printed = await terminal.run(`instar upgrade new "Ada's service"`)
   const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
   const expected: Record<string, readonly string[]> = {
-    'npm test': ['… pass 1'],
-    'instar dev counter.ts': ['counter-1  v1 …', '… Press Ctrl-C to stop.'],
+    'npm test': ['… pass 2'],
+    'instar dev tasks.ts': ['tasks-1  v1 …', '… Press Ctrl-C to stop.'],
     'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
-    'instar call history --at-version 2': ["[ { amount: 5, note: 'before version 2' } ]…"]
+    'instar call list --at-version 1': ["[ { title: 'Try Instar', done: true } ]…"],
+    'instar call list --at-version 2': ["[ { summary: 'Try Instar', state: 'done' } ]…"]
   }
   expect(steps).toEqual(expect.arrayContaining(Object.keys(expected)))
   for (const step of steps) await terminal.run(step, expected[step])
@@ -32,7 +33,7 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
 
   // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
   await terminal.run('npm ci --ignore-scripts')
-  await terminal.run('"$CLONE/bin/instar" proposal show upgrade/proposal.json counter-with-history.ts')
+  await terminal.run('"$CLONE/bin/instar" proposal show upgrade/proposal.json tasks-upgrade.ts')
   expect(requests).toEqual([])
 })
 

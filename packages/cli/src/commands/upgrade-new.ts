@@ -9,7 +9,16 @@ import { findPackage, packPackage, type InstalledPackage } from '../project/pack
 
 /** The project template that this command copies. It is compiled with this package, which catches type errors in the template. */
 const skeleton = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
-const sources = ['counter.ts', 'counter-with-history.ts', 'counter-with-history.specification.ts', 'counter-test.ts']
+const sources = [
+  'tasks.ts',
+  'tasks-v2.ts',
+  'tasks-upgrade.ts',
+  'tasks-test.ts',
+  'counter.ts',
+  'counter-with-history.ts',
+  'counter-with-history.specification.ts',
+  'counter-test.ts'
+]
 
 export function addUpgradeNew(upgrade: Command): void {
   const command = upgrade
@@ -17,7 +26,7 @@ export function addUpgradeNew(upgrade: Command): void {
     .argument('[folder]', 'a new or empty folder', '.')
     .summary('create an example project')
     .description(
-      "Creates a small, commented project as a starting point for your own service. The project contains a class, an upgrade of that class, a specification of the upgrade, a test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
+      "Creates a small, commented project as a starting point for your own service. The project contains a list of tasks whose upgrade is derived from a changed type, a counter whose upgrade is a twin, their tests, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
     .without('--data', '--timeout')
     .examples('instar upgrade new my-service && cd my-service && npm install && npm run check && npm test')
@@ -59,26 +68,28 @@ async function assertEmpty(folder: string): Promise<void> {
 
 function nextSteps(folder: string): readonly string[] {
   return [
-    'Read counter.ts, then counter-with-history.ts and its specification.',
+    'Read tasks.ts, and then tasks-upgrade.ts, which changes the type of a task.',
+    'If the meaning of methods changes, you need a twin: see counter-with-history.ts.',
     '',
-    'Install the packages, check the types, and run the test:',
+    'Install the packages, check the types, and run the tests:',
     `  cd ${quote(folder)}`,
     '  npm install',
     '  npm run check',
     '  npm test',
     '',
     'Try the class while you edit it, until Ctrl-C:',
-    '  instar dev counter.ts',
+    '  instar dev tasks.ts',
     '',
     'Run version 1 in a network that keeps its data:',
-    '  instar network create --class counter.ts --keys keys --no-passphrase',
+    '  instar network create --class tasks.ts --keys keys --no-passphrase',
     '  instar peer start --listen /ip4/127.0.0.1/tcp/0',
     '',
     'Upgrade it from a second terminal, in the same folder:',
-    '  instar call add 5',
-    '  instar upgrade check counter.ts counter-with-history.ts --histories 20',
-    '  instar release counter-with-history.ts --keys keys --probation 1s --stable 1s',
-    '  instar call history --at-version 2'
+    `  instar call save 1 '{"title":"Try Instar","done":true}'`,
+    '  instar upgrade check tasks.ts tasks-upgrade.ts --histories 20',
+    '  instar release tasks-upgrade.ts --keys keys --probation 1s --stable 1s',
+    '  instar call list --at-version 1',
+    '  instar call list --at-version 2'
   ]
 }
 

@@ -1,6 +1,6 @@
-// Version 2: the counter also stores each amount with a note. Peers upgrade one after the other, so for a while callers use both versions.
+// Version 2: the counter also stores each amount with a note. Version 1 cannot hold a history, so no change of a type can serve both.
 //
-// The simplest way to serve both is a *twin*: each peer keeps one complete state per version. After each command of one version, Instar
+// So this upgrade is a *twin*: each peer keeps one complete state per version. After each command of one version, Instar
 // calls a *shadow method* named `$<command>`. This method makes the same change in the other version's state.
 import {
   callsOf,

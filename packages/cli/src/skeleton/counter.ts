@@ -1,4 +1,4 @@
-// Version 1 of the service. A class consists of a contract and the code that implements it.
+// Version 1 of a second example. Its upgrade, counter-with-history.ts, is a twin.
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 

@@ -1,0 +1,34 @@
+// Version 1 of the service. A class consists of a contract and the code that implements it.
+//
+// To add a method, an optional argument or an optional field, just edit the class and release it. That needs no upgrade code.
+import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
+import * as z from 'zod'
+
+/** Export each type that callers send or that the class stores, so that an upgrade can name it. */
+export const Task = z.object({ title: z.string().min(1), done: z.boolean() })
+type Task = z.infer<typeof Task>
+
+/** The contract: all methods with their arguments and results. Instar validates every call, so make the types strict. */
+export const contract = defineContract('tasks', {
+  save: command(z.tuple([z.int(), Task]), z.void()),
+  list: query(z.tuple([]), z.array(Task))
+})
+
+/** Instar creates a new instance for each call, so store everything that must persist in `ctx.state`. */
+class Tasks {
+  readonly #ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.#ctx = ctx
+  }
+
+  save(id: number, task: Task): Promise<void> {
+    return this.#ctx.state.sublevel('tasks').put(String(id), task)
+  }
+
+  list(): Promise<Task[]> {
+    return this.#ctx.state.sublevel<string, Task>('tasks').values().all()
+  }
+}
+
+export default defineClass(contract, Tasks)
