@@ -180,6 +180,7 @@ describe('publishing an upgrade', () => {
       expect(lastObject(out)).toMatchObject({
         passed: true,
         histories: 5,
+        attempts: [],
         seed: 1,
         specifications: ['counter-with-history.specification.ts']
       })
@@ -403,6 +404,27 @@ describe('patching a class', () => {
     })
     await cp(join(folder, 'out/bundles'), join(folder, 'one/bundles'), { recursive: true })
   })
+
+  it(
+    'names the failed check of a patch in the release, the build, the plan and for signers',
+    { timeout: 60_000 },
+    async () => {
+      await writeFile(join(folder, 'patch.ts'), patched.replace('{}', "{ total() { throw new Error('planted') } }"))
+      const modules = ['./counter.ts', './counter-with-history.ts', './patch.ts']
+      const checking = await instar(folder, 'upgrade', 'check', ...modules, '--seed', '1')
+      expect(checking.err).toContain('The upgrade is wrong')
+      const expectNamed = async (command: string): Promise<void> => {
+        const { out, err } = await instar(folder, ...command.split(' '), '--data', 'one')
+        expect(out + err).toContain('The check of the upgrade to counter failed')
+      }
+      await expectNamed('release ./patch.ts --keys keys --dry-run')
+      await expectNamed('upgrade build ./patch.ts -o patched')
+      // A signer gets only the folder of the proposal.
+      await rm(join(folder, 'upgrade'), { recursive: true })
+      await expectNamed('proposal show patched/proposal.json')
+      await expectNamed('proposal sign patched/proposal.json --keys keys --dry-run')
+    }
+  )
 
   it('builds a compatible upgrade, and reports what it compared', async () => {
     const { code, out, err } = await patch('./faster.ts', '-o', 'patch', '--json')

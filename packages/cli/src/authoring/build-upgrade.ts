@@ -33,6 +33,7 @@ import { buildClass, PublishedClasses } from './build-class.js'
 import { assertCanBuildOn, readTrust, writeProposal, type ReadTrust } from '../trust/read-trust.js'
 import { assertNoSecrets, buildProgramFolder } from './build-program.js'
 import { buildSchedule, flawOfSchedule } from './build-schedule.js'
+import { copyCheckRecords, describeFailedChecks } from './check-record.js'
 import { fileChangesOf, fileChangesText } from './file-changes.js'
 import { assertOutside, programOf } from './program-folder.js'
 import { buildImages, sourceAt } from './program-images.js'
@@ -80,8 +81,12 @@ export async function writeUpgrade(modules: readonly string[], options: BuildOpt
   const built = await buildNext(modules, await readNetwork(options, io), options, io)
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
-  if (!isDry) await writeBuilt(out, built)
-  const { descriptor, hints } = built
+  const { descriptor } = built
+  if (!isDry) {
+    await writeBuilt(out, built)
+    await copyCheckRecords(descriptor, out, io.cwd)
+  }
+  const hints = [...built.hints, ...(await describeFailedChecks(descriptor, out, io.cwd))]
   const functions = functionsIn(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
   const files = await fileChangesOf(built, options, io)

@@ -1,7 +1,8 @@
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { maybeParseJson, type Descriptor } from '@instar/core'
 import { writeAtomically } from '../files.js'
+import { defaultProposalFolder } from '../options/upgrade.js'
 
 /**
  * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers get
@@ -42,12 +43,30 @@ async function readCheckRecord(out: string, bundle: string): Promise<CheckRecord
   return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
 }
 
+/** Returns the newest record of a bundle. The default folder counts too, because an author may give `--out` only to the build. */
+async function findCheckRecord(bundle: string, folder: string, cwd: string): Promise<CheckRecord | undefined> {
+  const beside = await readCheckRecord(folder, bundle)
+  const other = await readCheckRecord(resolve(cwd, defaultProposalFolder), bundle)
+  return beside === undefined || (other !== undefined && other.checkedAt > beside.checkedAt) ? other : beside
+}
+
+/** Puts the newest record of each class into the folder of the proposal, so that the signers get it. */
+export async function copyCheckRecords({ classes }: Descriptor, folder: string, cwd: string): Promise<void> {
+  for (const { bundle } of classes) {
+    const record = await findCheckRecord(bundle, folder, cwd)
+    if (record !== undefined) await writeCheckRecord(folder, record)
+  }
+}
+
 function checkWords(className: string, record: CheckRecord | undefined): CheckWords {
   if (record === undefined)
     return warning(`There is no record that the upgrade to ${className} was checked (instar upgrade check).`)
   const { histories, seed, instar, checkedAt, passed, specified } = record
   const by = `${histories} histories, seed ${seed}, Instar ${instar}, ${checkedAt}`
-  if (!passed) return warning(`The check of the upgrade to ${className} failed (${by}).`)
+  if (!passed)
+    return warning(
+      `The check of the upgrade to ${className} failed (${by}). To see the failure, run instar upgrade check with --seed ${seed}.`
+    )
   if (!(histories > 0))
     return warning(`The upgrade to ${className} was not checked, because its check ran no history (${by}).`)
   // The record file is untrusted, so `gaps` may not be a list of strings.
@@ -61,13 +80,23 @@ function checkWords(className: string, record: CheckRecord | undefined): CheckWo
 /**
  * Reports for each upgraded class whether `instar upgrade check` has tested it. Skips new classes. @param folder the folder of the proposal
  */
-export function checksOf({ classes }: Descriptor, folder: string): Promise<readonly CheckWords[]> {
+export function checksOf({ classes }: Descriptor, folder: string, cwd: string): Promise<readonly CheckWords[]> {
   const changed = classes.filter(each => each.oldClass !== undefined)
   return Promise.all(
     changed.map(async ({ newClass, program, bundle }) =>
       program === undefined
-        ? checkWords(newClass, await readCheckRecord(folder, bundle))
+        ? checkWords(newClass, await findCheckRecord(bundle, folder, cwd))
         : warning(`${newClass} is a program, which instar upgrade check cannot test: ask the author how it was tested.`)
     )
   )
+}
+
+/** Returns a sentence for each class whose code has failed its check. */
+export async function describeFailedChecks({ classes }: Descriptor, folder: string, cwd: string): Promise<string[]> {
+  const sentences = new Set<string>()
+  for (const { newClass, bundle } of classes) {
+    const record = await findCheckRecord(bundle, folder, cwd)
+    if (record !== undefined && !record.passed) sentences.add(checkWords(newClass, record).text)
+  }
+  return [...sentences]
 }

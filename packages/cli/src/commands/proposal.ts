@@ -1,6 +1,7 @@
-import { resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
+import { describeFailedChecks } from '../authoring/check-record.js'
 import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
 import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
 import { scheduleCodeOf, readFunctions } from '../authoring/schedule-code.js'
@@ -154,10 +155,12 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
   const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
   const plan = read.kind === 'upgrade' ? await maybePlan(read.change, path, options, io) : undefined
   const files = await proposedFileChanges(read, path, options, io)
-  io.result({ kind: read.kind, words, files, complete: isComplete(read, trusted), plan }, () => [
+  const hints = read.kind === 'upgrade' ? await describeFailedChecks(read.change.descriptor, dirname(path), io.cwd) : []
+  io.result({ kind: read.kind, words, files, complete: isComplete(read, trusted), plan, hints }, () => [
     words,
     fileChangesText(files, io),
-    plan === undefined ? [] : ['', planText(plan, io)]
+    plan === undefined ? [] : ['', planText(plan, io)],
+    hints.map(hint => io.style('yellow', `Warning: ${hint}`))
   ])
 }
 

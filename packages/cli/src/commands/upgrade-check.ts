@@ -11,6 +11,7 @@ import type { Command } from '../command.js'
 import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
+import { defaultProposalFolder } from '../options/upgrade.js'
 import { collect, parseCount } from '../options/values.js'
 
 /** The seed of a run. With a path, only one history of that run is repeated. */
@@ -31,7 +32,7 @@ export function addUpgradeCheck(upgrade: Command): void {
     .argument('<upgrades...>', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
-      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with your specification. If an answer is wrong, the command shows the shortest history that produces the wrong answer. If all answers are right, the command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
+      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with your specification. If an answer is wrong, the command shows the shortest history that produces the wrong answer. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
     )
     .option(
       '--specification <file>',
@@ -45,7 +46,7 @@ export function addUpgradeCheck(upgrade: Command): void {
     )
     .duration('--budget <duration>', 'start no new history after this time', '60s')
     .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
-    .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
+    .option('-o, --out <dir>', 'the folder of the proposal, in which the result is saved', defaultProposalFolder)
     .without('--data', '--timeout')
     .examples(
       'instar upgrade check ./counter.ts ./counter-with-history.ts',

@@ -9,6 +9,9 @@ import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
 import { oneOf, parseCount, parseDuration, parseVersion, repeated } from './values.js'
 
+/** The folder of a proposal and of its check records, unless `--out` names another. */
+export const defaultProposalFolder = 'upgrade'
+
 export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
   readonly schedule: WrittenStrategy
   readonly out: string
@@ -44,7 +47,7 @@ export function addUpgradeOptions(command: Command): Command {
     .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
     .option(
       '--health <policy>',
-      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; "replay:off" skips the replay of recent requests; with "off", crashes and errors do not stop the version`,
+      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; "replay:off" skips the replay of recent requests or stored entries; with "off", crashes and errors do not stop the version`,
       parseHealth
     )
     .duration(
@@ -75,7 +78,7 @@ export function addUpgradeOptions(command: Command): Command {
         'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "copy". A program gets "exact" by default only if it is replicated, and then never "copy"'
       ).choices(['exact', 'transform', 'copy', 'none'] satisfies Array<ClassUpgrade['back']>)
     )
-    .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
+    .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', defaultProposalFolder)
   return addDryRunOption(command).rareOptions(headings)
 }
 

@@ -23,7 +23,7 @@ import {
   type PeerProgress
 } from '@instar/planner'
 import { writeBuilt, writePrograms, type BuiltUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
-import { checksOf } from '../authoring/check-record.js'
+import { checksOf, copyCheckRecords, describeFailedChecks } from '../authoring/check-record.js'
 import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
@@ -70,6 +70,7 @@ export async function releaseUpgrade(
   const signers = await availableSigners(built.proposal, state, options.keystore)
   const isDirect = options.isVisitor !== true && signers.length >= thresholdOf(state, 'targets')
   await writeBuilt(out, isDirect ? { ...built, programFiles: [] } : built)
+  await copyCheckRecords(descriptor, out, io.cwd)
   let finished: Finished
   try {
     if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
@@ -143,15 +144,17 @@ async function showPlan(
   const codeOf = ({ bundle, entry }: CodeRef) => bundles.find(each => each.bundle === bundle)?.files.get(entry)
   const basis = { known, trusted: trust.trusted.state, status, nowMs: io.now(), codeOf }
   const plan = await planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, basis)
-  // `instar upgrade check` has nothing to test in a patch, and cannot test a program.
+  const out = resolve(io.cwd, options.out)
+  const failures = await describeFailedChecks(descriptor, out, io.cwd)
+  // A patch needs no check, and a program cannot have one. So the plan does not ask for these.
   const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
-  const checks = await checksOf({ ...descriptor, classes }, resolve(io.cwd, options.out))
+  const checks = await checksOf({ ...descriptor, classes }, out, io.cwd)
   const files = await fileChangesOf(
     { ...built, liveVersions: peersGetting(built.log, status, descriptor.version).map(each => each.running) },
     options,
     io
   )
-  const hints = [...new Set([...built.hints, ...checks.map(each => each.text)])]
+  const hints = [...new Set([...built.hints, ...checks.map(each => each.text), ...failures])]
   io.result({ version: descriptor.version, descriptor, plan, files, hints }, () => [
     describeProposal(proposal, trust.trusted.state),
     fileChangesText(files, io),

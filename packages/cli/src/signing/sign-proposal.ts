@@ -52,7 +52,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   const files = await proposedFileChanges(proposal, path, options, io)
   io.line([words, fileChangesText(files, io)])
   io.line()
-  const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path)) : []
+  const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path), io.cwd) : []
   for (const missed of missedStarts(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
   for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
   if (proposal.kind === 'upgrade')

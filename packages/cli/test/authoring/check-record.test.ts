@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Descriptor } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { checksOf, writeCheckRecord } from '../../src/authoring/check-record.js'
+import { checksOf, describeFailedChecks, writeCheckRecord } from '../../src/authoring/check-record.js'
 
 it('warns signers about methods that a successful check never called', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-record-'))
@@ -12,7 +12,21 @@ it('warns signers about methods that a successful check never called', async () 
   const record = { format: 1, bundle: 'b', passed: true, specified: true, seed: 1, histories: 9 } as const
   await writeCheckRecord(folder, { ...record, gaps: [gap], instar: '0.0.0', checkedAt: 'today' })
   const descriptor = { classes: [{ oldClass: 'Rooms', newClass: 'Threads', bundle: 'b' }] } as unknown as Descriptor
-  const [check] = await checksOf(descriptor, folder)
+  const [check] = await checksOf(descriptor, folder, folder)
   expect(check?.isWarning).toBe(true)
   expect(check?.text).toContain(gap)
+})
+
+it('names a failed check until a later check of the same code has passed, in either folder', async () => {
+  const cwd = await mkdtemp(join(tmpdir(), 'instar-check-record-'))
+  onTestFinished(() => rm(cwd, { recursive: true }))
+  const descriptor = { classes: [{ newClass: 'Rooms', bundle: 'b' }] } as unknown as Descriptor
+  const record = { format: 1, bundle: 'b', specified: true, seed: 1, histories: 9, instar: '0.0.0' } as const
+  const failuresAfter = async (folder: string, passed: boolean, checkedAt: string): Promise<string[]> => {
+    await writeCheckRecord(join(cwd, folder), { ...record, passed, checkedAt })
+    return describeFailedChecks(descriptor, join(cwd, 'out'), cwd)
+  }
+  expect(await failuresAfter('out', true, '2026-01-01')).toEqual([])
+  expect(await failuresAfter('upgrade', false, '2026-01-02')).toEqual([expect.stringContaining('to Rooms failed')])
+  expect(await failuresAfter('out', true, '2026-01-03')).toEqual([])
 })
