@@ -80,3 +80,14 @@ describe('a rehearsal on a copy of the state', () => {
     for (const pid of hosts) expect(await stateOf(pid)).toBe('ended')
   })
 })
+
+it('holds a patch whose readEntry crashes, until the operator approves it', { timeout: 120_000 }, async () => {
+  const [peer] = await startPeers('peer')
+  await insert(peer!, 14)
+  await publish(peer!, modules.patchRefusesEntry)
+  const { running, host, replay } = await peer!.until('has replayed', status => status.replay !== undefined)
+  expect([running.version, host.restarts]).toEqual([1, 0])
+  expect(replay?.differences).toMatchObject([{ route: 'readEntry', isCaught: true }])
+  await peer!.control.approve(2)
+  await untilPhase(peer!, 'committed')
+})

@@ -196,6 +196,7 @@ export { gatesInForce } from './lifecycle/gates-in-force.js'
 export { waitedForBySchedule } from './lifecycle/schedule/schedule-inputs.js'
 export {
   codeOfPlan,
+  keepsState,
   programsOfPlan,
   switchStages,
   type CalledContract,
@@ -315,7 +316,13 @@ export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting
 export { createPeerState, hasJoined, type PeerState, type VersionProgress } from './state/state.js'
 export { followsSkip, planSkips, skipReason } from './state/skips.js'
 export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
-export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
+export {
+  unmeasured,
+  type CodeFacts,
+  type RehearsedState,
+  type RoundTrip,
+  type RoundTripPlans
+} from './state/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'

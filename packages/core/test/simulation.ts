@@ -24,6 +24,7 @@ import {
   type PeerConfig,
   type PeerState,
   type RehearsedState,
+  unmeasured,
   type ScheduleDecision,
   type StateMeta,
   type SwitchStage,
@@ -119,6 +120,8 @@ export interface SimulationOptions {
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
     /** Returns why a rehearsal that has not failed could not test the program. */
     readonly untested?: (peer: SimulatedPeer) => Pick<RehearsedState, 'skipped' | 'doubt' | 'replay'> | undefined
+    /** Gives every class a `readEntry` function. */
+    readonly hasReadEntry?: true
     /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */
     readonly roundTrip?: () => readonly string[]
     readonly switch?: (
@@ -466,7 +469,7 @@ export class SimulatedPeer {
         )
       }
       case 'rehearse': {
-        const { rehearse, walk } = simulation.options.faults ?? {}
+        const { rehearse, walk, hasReadEntry } = simulation.options.faults ?? {}
         const failed = walk?.(effect.plans.at(-1)!)
         const cause = failed?.cause ?? rehearse?.(effect.version, this)
         const why = { transient: false, ...(failed?.step === undefined ? {} : { step: failed.step }) }
@@ -474,7 +477,7 @@ export class SimulatedPeer {
           this.done(
             effect.id,
             cause === undefined
-              ? { of: 'rehearse', ok: true }
+              ? { of: 'rehearse', ok: true, ...(hasReadEntry && { hasReadEntry }) }
               : { of: 'rehearse', ok: false, cause: toReason('failed', cause), ...why }
           )
         )
@@ -489,7 +492,17 @@ export class SimulatedPeer {
           this.done(effect.id, {
             of: 'rehearseState',
             ...(fault === undefined
-              ? { ok: true, rehearsed: { ...rehearsed, ...tested, ...untested, stateVersion, atMs: simulation.nowMs } }
+              ? {
+                  ok: true,
+                  rehearsed: {
+                    ...rehearsed,
+                    ...(effect.isSample && unmeasured),
+                    ...tested,
+                    ...untested,
+                    stateVersion,
+                    atMs: simulation.nowMs
+                  }
+                }
               : { ok: false, ...fault, cause: toReason('rehearsal', fault.cause) })
           })
         )

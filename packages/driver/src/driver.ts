@@ -1,4 +1,4 @@
-import type { Effect, FailedCall, HostPlan, OldState, ProbeOutcome, StateMeta } from '@instar/core'
+import type { Effect, FailedCall, CodeFacts, HostPlan, OldState, ProbeOutcome, StateMeta } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
@@ -11,7 +11,7 @@ import type { SwitchOptions, SwitchResult } from './switch.js'
  */
 export interface Driver extends CallPort {
   /** Loads the code of these plans in isolation, and runs it on an empty state (§2). No call is affected. @throws InstarError */
-  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<void>
+  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts>
   /** Tries an upgrade on a copy of the real state, while the service goes on. Never rejects. */
   rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult>
   /** Makes the service run this plan. If that fails, the previous plan is served again (P2). Only one switch may run at a time. */

@@ -4,7 +4,7 @@ import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
 /** The order to try an upgrade on a copy of the state. */
-export interface StateRehearsal extends Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip' | 'replays'> {
+export interface StateRehearsal extends Omit<RehearsedPlans, 'stateVersion'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
 }

@@ -1,4 +1,4 @@
-import { defined, type HostPlan, type ProbeOutcome } from '@instar/core'
+import { defined, keepsState, type CodeFacts, type HostPlan, type ProbeOutcome } from '@instar/core'
 import {
   askProbe,
   type Driver,
@@ -7,7 +7,7 @@ import {
   type StateRehearsalResult,
   type Visited
 } from '@instar/driver'
-import { rehearse, type RehearsalInit, rehearseState } from './rehearsal/rehearsal.js'
+import { rehearse, type RehearsalInit, rehearseState, replaySample } from './rehearsal/rehearsal.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
 
@@ -20,16 +20,24 @@ export class ClassDriver extends HostManager implements Driver {
     this.#init = init
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<void> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
     // `instar dev` has just loaded the patch, and its author waits for it.
-    if (this.#init.dev !== undefined && plans.every(isOnlyCode)) return
-    await rehearse(this.#forRehearsal(signal), plans, () => undefined)
+    if (this.#init.dev !== undefined && plans.every(isOnlyCode)) return {}
+    const newest = Math.max(...plans.map(each => each.object.version))
+    const found = await rehearse(
+      this.#forRehearsal(signal),
+      plans,
+      ({ plan, facades }) => plan.object.version === newest && facades.some(each => each.hasReadEntry)
+    )
+    return found.includes(true) ? { hasReadEntry: true } : {}
   }
 
   rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
     const { stateDirectory, watch, log } = this.#init
-    return rehearseState({
+    const served = keepsState(rehearsal.plan) ? this.lastServed()?.plan : undefined
+    return (rehearsal.isSample ? replaySample : rehearseState)({
       ...{ ...this.#forRehearsal(rehearsal.signal), ...rehearsal, stateDirectory, ...(watch && { watch }) },
+      running: served && { ...served, steps: [], reverse: [] },
       log: log.child({ rehearsal: rehearsal.plan.object.version }),
       copyState: (to, options) => this.copyState(to, options)
     })
@@ -68,6 +76,6 @@ export class ClassDriver extends HostManager implements Driver {
 }
 
 /** Whether a plan neither converts a state nor has a simulation object. */
-function isOnlyCode({ steps, past, future }: HostPlan): boolean {
-  return past.length + future.length === 0 && steps.every(each => each.transform === 'none')
+function isOnlyCode(plan: HostPlan): boolean {
+  return plan.past.length + plan.future.length === 0 && keepsState(plan)
 }

@@ -18,6 +18,7 @@ import {
   processesOf,
   readyProbeMethod,
   routelessBundleId,
+  type CodeFacts,
   type HostPlan,
   type OldState,
   type ProbeOutcome,
@@ -199,12 +200,13 @@ export class ProgramDriver implements Driver {
     return this.#last && databasesOf({ ...this.#last.program.job, signal })?.backUp(to)
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<void> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
     for (const plan of plans) {
       new Configs(this.#init.config()).assertFits(configOfProgram(plan))
       if (hasTranslators(plan)) await this.#init.host.visit(plan, signal, () => undefined)
       else await this.#readRoutes(plan, signal)
     }
+    return {}
   }
 
   async rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {

@@ -37,7 +37,7 @@ import { readForRollback } from './open/rollback-reader.js'
 import { oldStates, sizeOfSpaces } from './state/size-of-state.js'
 import { Preparation } from './build/preparation.js'
 import { ProgramClient } from './call/program-client.js'
-import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
+import { copyState, type CopiedState, type CopyProgress, type SampleLimits } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
 import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
@@ -294,6 +294,7 @@ export class HostRuntime {
     const copying = copyState({
       ...{ ...this.#serving, calls: this.#building.calls, from, to },
       onProgress: options.onProgress,
+      sample: options.sample,
       signal: AbortSignal.any([stopping.signal, options.signal])
     }).catch((error: unknown) => {
       options.signal.throwIfAborted()
@@ -438,6 +439,8 @@ export interface CopyOptions {
   readonly signal: AbortSignal
   /** Called after each batch of the state has been copied. */
   readonly onProgress: (progress: CopyProgress) => void
+  /** If set, the copy of a large state has only a sample of its entries. */
+  readonly sample?: SampleLimits | undefined
 }
 
 /** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */

@@ -199,6 +199,7 @@ export interface FacadeDescription {
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
   readonly methods: readonly DescribedMethod[]
+  readonly hasReadEntry?: true
 }
 
 interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {

@@ -84,7 +84,7 @@ function addPeerRehearse(peer: Command): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. For a program, it replays recent requests. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. For a program, it replays recent requests. For a class, it passes every entry to the new readEntry. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
     )
     .without('--timeout')
     .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')

@@ -452,7 +452,7 @@ const differencesMax = 10
 /** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
 export function replayLines(
   label: string,
-  { reads, sampled = reads, skipped, differences, isAccepted }: Replay
+  { reads, sampled = reads, skipped, differences, isAccepted, isOfEntries }: Replay
 ): string[] {
   if (skipped !== undefined) return [`${label}nothing was replayed, because ${skipped}`]
   const found = differences.length === 0 ? 'no difference' : `${plural(differences.length, 'difference')}:`
@@ -461,8 +461,8 @@ export function replayLines(
     .slice(0, differencesMax)
     .map(each => `${each.route} ${each.words}${each.isCaught ? mark : ''}`)
   if (differences.length > differencesMax) lines.push(`and ${differences.length - differencesMax} more (--json)`)
-  return [
-    `${label}${reads} of ${plural(sampled, 'recent read')} showed ${found}`,
-    ...lines.map(line => ' '.repeat(label.length) + line)
-  ]
+  const subject = isOfEntries
+    ? `${reads} stored ${reads === 1 ? 'entry' : 'entries'}`
+    : `${reads} of ${plural(sampled, 'recent read')}`
+  return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line)]
 }

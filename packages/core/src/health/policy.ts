@@ -31,7 +31,7 @@ const probeSchema = z.strictObject({
 export const healthSchema = z.strictObject({
   /** If true, the version fails only if it cannot load, start or convert the state. All other fields are then ignored. Default: false. */
   off: z.boolean().optional(),
-  /** If false, the rehearsal of a program replays no recent requests. Default: true. */
+  /** If false, the rehearsal replays no recent requests and no stored entries. Default: true. */
   replay: z.boolean().optional(),
   /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
@@ -148,6 +148,6 @@ export function healthWords(
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
     ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
-    ...(policy.replay ? [] : ['NO recent requests are replayed before the switch'])
+    ...(policy.replay ? [] : ['NO recent requests or stored entries are replayed before the switch'])
   ].join('; ')
 }

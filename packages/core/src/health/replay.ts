@@ -1,5 +1,7 @@
 // The rehearsal of a program sends recent real reads to the running release and to the new one (docs/concepts/health.md#the-replay). This
 // file has the result. A route can reveal what a peer stores, so other peers learn only the kind of a difference.
+//
+// For a class that keeps its state, the replay passes stored entries to the `readEntry` functions of both versions instead.
 
 import type { Reason } from '../reason.js'
 
@@ -26,7 +28,7 @@ export const differenceKinds = Object.keys(differenceWords) as DifferenceKind[]
 /** One finding of a replay. It contains no query, header or value of a request or an answer. */
 export interface Difference {
   readonly kind: DifferenceKind
-  /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. */
+  /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. In a replay of entries, it names `readEntry`. */
   readonly route: string
   /** Continues a sentence that begins with the route. */
   readonly words: string
@@ -36,6 +38,8 @@ export interface Difference {
 
 /** The result of a replay. */
 export interface Replay {
+  /** Set for a class. Each read then passes one stored entry to `readEntry`. */
+  readonly isOfEntries?: true | undefined
   /** The number of reads whose answers were compared. */
   readonly reads: number
   /** The routes of those reads. The peer does not keep this list. */
@@ -55,7 +59,14 @@ const shownMax = 3
 /** Returns the evidence if a replay has caught the release, and no person has accepted that. */
 export function caughtBy(replay: Replay | undefined): Reason | undefined {
   if (replay === undefined || replay.isAccepted === true) return undefined
-  return describeDifferences(replay.differences.filter(each => each.isCaught))
+  const caught = replay.differences.filter(each => each.isCaught)
+  return replay.isOfEntries ? describeRefusal(caught) : describeDifferences(caught)
+}
+
+function describeRefusal([first]: readonly Difference[]): Reason | undefined {
+  if (first === undefined) return undefined
+  const lead = 'in a replay of stored entries,'
+  return { code: 'replay', words: `${lead} readEntry fails`, withOutput: `${lead} ${first.route} ${first.words}` }
 }
 
 /** Puts differences into one clause. Undefined if there are none. */

@@ -178,6 +178,11 @@ export function codeOfPlan({ object, past, future, steps, reverse = [], rollback
   ]
 }
 
+/** Whether no step of a plan has a transform, so that a new class gets the entries as they are. */
+export function keepsState({ steps }: Pick<HostPlan, 'steps'>): boolean {
+  return steps.every(step => step.transform === 'none')
+}
+
 /** Returns all programs whose commands the peer may run for a host with this plan. */
 export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPlan): readonly ProgramPlan[] {
   const parts = [

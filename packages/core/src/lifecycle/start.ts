@@ -121,6 +121,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       progress.pastFailure = entry.pastFailure
       progress.skippedFor = entry.skippedFor
       progress.missedProbation = entry.missedProbation
+      progress.hasReadEntry = entry.hasReadEntry
       endWalk(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.
       if (entry.phase === 'known') forgetRehearsal(progress)
@@ -255,14 +256,14 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (isByOperator) entries.push(resumed)
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, missedProbation, rehearsal } = progress
+    const { version, phase, cause, attempt, readyMs, missedProbation, hasReadEntry, rehearsal } = progress
     entries.push({
       type: 'phase',
       version,
       chainId: chainId(version),
       phase,
       ...defined({ cause: wholeWords(cause), reason: toStoredReason(cause) }),
-      ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
+      ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation, hasReadEntry }),
       ...defined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
     })
     const of = { version, chainId: chainId(version) }

@@ -42,8 +42,10 @@ export type Effect =
       /** The host plan for the rollback, if the rollback runs a reverse transform. */
       readonly back?: HostPlan
       readonly roundTrip?: RoundTripPlans
-      /** Set if the rehearsal also replays recent reads. */
+      /** Set if the rehearsal also replays recent reads or stored entries. */
       readonly replays?: true
+      /** Set if the rehearsal only replays a sample of the entries. */
+      readonly isSample?: true
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
   | { readonly effect: 'cancelRehearsal'; readonly id: number }

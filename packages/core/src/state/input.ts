@@ -6,7 +6,7 @@ import type { JournalEntry, OperatorCommand } from './journal-entries.js'
 import type { MachineFacts, OldState } from './host-state.js'
 import type { Admission } from '../roster/entry.js'
 import type { Group } from '../roster/slots.js'
-import type { RehearsedState } from './rehearsed-state.js'
+import type { CodeFacts, RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/judge.js'
 import type { Now } from '../now.js'
@@ -203,7 +203,7 @@ interface Failure {
 }
 
 export type LoadOutcome =
-  | { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true }
+  | (CodeFacts & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
   /** `transient`: the code is not at fault, and a retry can help. */
   | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'

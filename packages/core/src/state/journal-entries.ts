@@ -27,6 +27,7 @@ export type JournalEntry =
    * - `readyMs` is when the peer became ready to upgrade.
    * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks one that only this peer skips.
    * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
+   * - `hasReadEntry` marks code that can validate stored entries.
    */
   | {
       readonly type: 'phase'
@@ -40,6 +41,7 @@ export type JournalEntry =
       readonly pastFailure?: PastFailure
       readonly skippedFor?: number
       readonly missedProbation?: true
+      readonly hasReadEntry?: true
     }
   /**
    * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version

@@ -2,6 +2,11 @@ import type { HostPlan } from '../host-plan/host-plan.js'
 import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import type { Replay } from '../health/replay.js'
 
+/** The findings of a rehearsal on an empty state about the newest code. */
+export interface CodeFacts {
+  readonly hasReadEntry?: true
+}
+
 /** The result of running a transform on a copy of the state. */
 export interface RehearsedState {
   /** The version of the copied state. The result does not apply to the state of another version. */
@@ -34,7 +39,21 @@ export interface RehearsedState {
   readonly overlaps?: true
   /** Why it will not, although the authors allow that. */
   readonly whyNoOverlap?: string
+  /** Set if the rehearsal only replayed a sample of the entries. It has then measured no time and no size. */
+  readonly isSample?: true
 }
+
+/** The figures of a rehearsal that only replays a sample of the entries. */
+export const unmeasured = {
+  isSample: true,
+  pauseMs: 0,
+  transformMs: 0,
+  entries: 0,
+  files: 0,
+  bytesBefore: 0,
+  bytesAfter: 0,
+  diskBytes: 0
+} as const
 
 /**
  * The result of testing a lossless rollback (`back: exact`). The test runs the old version, the new version and then the old version again

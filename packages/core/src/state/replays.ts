@@ -10,7 +10,10 @@ import type { Turn } from './turn.js'
 /** Returns why the rehearsal of a version must replay nothing, or undefined if it may. */
 export function whyNoReplay(state: Readonly<PeerState>, version: number): string | undefined {
   const { log, lineage } = state
-  if (!traitsOf(lineage && upgradeAt(log, lineage, version)).takesSnapshot) return 'the service does not run on a copy'
+  const upgrade = lineage && upgradeAt(log, lineage, version)
+  const { takesSnapshot, convertsState } = traitsOf(upgrade)
+  if (convertsState && !takesSnapshot) return 'the service does not run on a copy'
+  if (!convertsState && upgrade?.transform !== 'none') return 'the new class does not get the stored entries'
   if (entryOf(log, version).descriptor.reverts !== undefined) return 'a revert waits for no replay'
   return trialPolicy(state, version).replay ? undefined : 'the authors have waived the replay'
 }
@@ -28,12 +31,11 @@ export function acceptReplay(turn: Turn, progress: VersionProgress): void {
     keepRehearsed(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
 }
 
-/** Returns the replay of the release that this peer's program has rehearsed or installed last. Undefined before its first upgrade. */
+/** Returns the replay of the release that this peer has rehearsed or installed last. Undefined before any upgrade, or for a class without one. */
 export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly version: number }) | undefined {
   const { log, lineage, running, versions } = state
   if (lineage === undefined) return undefined
   const { codeVersion, upgrade } = classAt(log, lineage, running)
-  if (!traitsOf(upgrade).hasOwnRelease) return undefined
   const next = [...versions.values()].find(
     ({ version, phase, rehearsal }) => version > running && phase !== 'superseded' && rehearsal.passed !== undefined
   )
@@ -41,12 +43,13 @@ export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly v
   if (version <= state.joinedAt) return undefined
   const replay = versions.get(version)?.rehearsal.passed?.replay
   if (replay !== undefined) return { version, ...replay }
+  if (!traitsOf(upgrade).hasOwnRelease) return undefined
   return { version, reads: 0, differences: [], skipped: whyNoReplay(state, version) ?? 'the rehearsal was skipped' }
 }
 
-/** Returns the differences of that replay in one clause, if it has found any. */
+/** Describes in one clause how the responses differed in that replay, if they did. */
 export function lastDifferencesOf(state: Readonly<PeerState>): { version: number; reason: Reason } | undefined {
-  const { version = 0, differences = [] } = lastReplayOf(state) ?? {}
-  const reason = describeDifferences(differences)
+  const { version = 0, differences = [], isOfEntries } = lastReplayOf(state) ?? {}
+  const reason = isOfEntries ? undefined : describeDifferences(differences)
   return reason && { version, reason }
 }

@@ -226,6 +226,8 @@ export interface VersionProgress {
   waited: Waited
   /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
   isRehearsed: boolean
+  /** Set if that rehearsal has found a `readEntry` function in the new code. */
+  hasReadEntry?: true | undefined
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
   isSuspected: boolean
   /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */

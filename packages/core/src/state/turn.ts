@@ -170,7 +170,8 @@ export function setPhase(
       readyMs: progress.readyMs,
       pastFailure: progress.pastFailure,
       skippedFor: progress.skippedFor,
-      missedProbation: progress.missedProbation
+      missedProbation: progress.missedProbation,
+      hasReadEntry: progress.hasReadEntry
     })
   })
 }

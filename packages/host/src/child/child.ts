@@ -25,7 +25,13 @@ import {
 import { answerInEnvelope } from '../protocol/envelope.js'
 import { createRedaction, type Redact, killHostAndHelpers } from '@instar/sandbox'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
-import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
+import {
+  dataDescriptor,
+  hostChannelLimits,
+  type HostRequests,
+  type LoadRequest,
+  type StageReport
+} from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
 import { listenForDebugger } from './debugger.js'
 import { ownMemory } from '../watchdog/own-memory.js'
@@ -76,7 +82,7 @@ const hooks: RuntimeHooks = {
 }
 
 async function load(request: LoadRequest): Promise<readonly FacadeDescription[]> {
-  const { scratch, back } = request
+  const { scratch, back, running } = request
   const hasNetwork = scratch === false || request.plan.object.port !== undefined
   if (!hasNetwork) refuseNetwork()
   loaded = request
@@ -86,7 +92,7 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
     rehearsal = new TransformRehearsal({
       signal: new AbortController().signal,
       ...codeAndState(request, hooks),
-      ...defined({ back })
+      ...defined({ back, running })
     })
     await rehearsal.load()
     return []
@@ -233,7 +239,7 @@ async function keepStates(stay: readonly number[] | 'all'): Promise<readonly Old
 }
 
 async function copyState(
-  to: string,
+  { to, sample }: HostRequests['copyState']['argument'],
   signal: AbortSignal,
   report: (progress: CopyProgress) => void
 ): Promise<CopiedState> {
@@ -242,7 +248,7 @@ async function copyState(
   const onProgress = (progress: CopyProgress): void => {
     if (isDue('copy')) report(progress)
   }
-  return runtime.copyState(to, { signal, onProgress })
+  return runtime.copyState(to, { signal, sample, onProgress })
 }
 
 /** Returns a part of the runtime that exists only while the host accepts calls. */
@@ -311,11 +317,15 @@ process.on(
       checkConfig: values => runtime?.checkConfig(values),
       giveUp: () => preparing.abort(new InstarError('Stopped', 'The switch was cancelled.')),
       settle: () => runtime?.settle(),
-      copyState: (to, { signal, report }) => copyState(to, signal, report),
+      copyState: (asked, { signal, report }) => copyState(asked, signal, report),
       rehearse: (_, { report }) => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal rehearses')
         onStage = report
         return rehearsal.run()
+      },
+      replayEntries: durationMsMax => {
+        invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')
+        return rehearsal.replay(durationMsMax)
       },
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
       close,

@@ -12,6 +12,8 @@ import type {
   QueuedCallQuery,
   QueuedCallSelection,
   RehearsalRun,
+  ReplayedEntries,
+  SampleLimits,
   SimulationFailed,
   TakenOver,
   TimerControl,
@@ -50,9 +52,11 @@ export interface HostRequests {
   giveUp: Request<void, void>
   /** Moves entries from the log of the database into its tables, so that the next process can open the state faster. */
   settle: Request<void, void>
-  copyState: Request<string, CopiedState, CopyProgress>
+  copyState: Request<{ readonly to: string; readonly sample?: SampleLimits }, CopiedState, CopyProgress>
   /** Runs all transforms on a copy of the state. */
   rehearse: Request<undefined, RehearsalRun, StageReport>
+  /** Passes the entries of a copy to the new `readEntry`, for at most this many milliseconds. */
+  replayEntries: Request<number, ReplayedEntries>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
   drain: Request<number, { readonly cut: number }>
   /** Closes the state, so that another process can open it. The same process can also open it again. */
@@ -113,6 +117,8 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   readonly inspectPort?: number | undefined
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
+  /** The plan of the serving host. Set only for such a rehearsal, if the upgrade keeps the state as it is. */
+  readonly running?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */
   readonly dieAfterCommand?: number
 }

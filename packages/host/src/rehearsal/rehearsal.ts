@@ -1,9 +1,16 @@
 import { join, dirname } from 'node:path'
 import { getPriority, setPriority } from 'node:os'
-import { codeOfPlan, messageOf, type HostPlan, defined } from '@instar/core'
+import { codeOfPlan, messageOf, type HostPlan, defined, type Replay, toClause, unmeasured } from '@instar/core'
 import { type ScratchFolder, sizeOfFolder } from '@instar/disk'
-import { type Visited, NotTried, rehearseOnCopy, type StateRehearsal, type StateRehearsalResult } from '@instar/driver'
-import type { CopiedState, RehearsalRun, CopyOptions } from '@instar/simulator-runtime/host'
+import {
+  type Visited,
+  isVerdict,
+  NotTried,
+  rehearseOnCopy,
+  type StateRehearsal,
+  type StateRehearsalResult
+} from '@instar/driver'
+import type { CopiedState, CopyOptions, ReplayedEntries, SampleLimits } from '@instar/simulator-runtime/host'
 import { confinement } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
 import { moduleKey } from '../protocol/host-protocol.js'
@@ -57,7 +64,7 @@ async function startRehearsalHost(
   kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {}
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
-  const plans = kind.back === undefined ? [init.plan] : [init.plan, kind.back]
+  const plans = [init.plan, kind.back, kind.running].filter(each => each !== undefined)
   for (const ref of plans.flatMap(codeOfPlan)) modules.set(moduleKey(ref), await init.modulePath(ref))
   const readable = [...modules.values()].map(path => dirname(path))
   return new HostProcess({
@@ -78,6 +85,8 @@ async function startRehearsalHost(
 interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
+  /** The plan of the serving host, if the upgrade keeps the state as it is. */
+  readonly running: HostPlan | undefined
   readonly copyState: (to: string, options: CopyOptions) => Promise<CopiedState>
 }
 
@@ -93,27 +102,77 @@ export function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalR
   const place = { scratch: () => scratch, measure: () => sizeOfFolder(stateDirectory), log }
   return rehearseOnCopy(place, init, async (folder, signal) => {
     const begun = now()
-    onProgress({ stage: 'copying' })
-    const copied = await init
-      .copyState(join(folder, 'state'), {
-        signal,
-        onProgress: ({ bytes }) => onProgress({ stage: 'copying', done: bytes })
-      })
-      .catch((thrown: unknown) => Promise.reject(new NotTried(thrown)))
+    const copied = await copyInto(folder, { ...init, signal })
     const copyMs = now() - begun
     const before = await sizeOfFolder(folder)
-    const { entries: entriesAfter, bytes: bytesAfter, ...run } = await runUpgrade({ ...init, signal }, folder, copied)
+    const report = (done?: number): void =>
+      onProgress({ stage: 'rehearsing', ...defined({ done }), total: copied.entries })
+    report()
+    const result = await runOnCopy({ ...init, signal }, folder, host =>
+      host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) })
+    )
+    const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
+    const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed, init) : undefined
     const diskBytes = Math.max(0, (await sizeOfFolder(folder)) - before)
     const sizes = { entries: copied.entries, files: 0, bytesBefore: copied.bytes, entriesAfter, bytesAfter, diskBytes }
-    return { stateVersion: copied.meta.current, ...sizes, ...run, copyMs }
+    return { stateVersion: copied.meta.current, ...sizes, ...run, ...defined({ replay }), copyMs }
   })
 }
 
-async function runUpgrade(init: StateRehearsalInit, folder: string, copied: CopiedState): Promise<RehearsalRun> {
-  const { back, signal, onProgress, log } = init
-  const report = (done?: number): void =>
-    onProgress({ stage: 'rehearsing', ...defined({ done }), total: copied.entries })
-  const host = await startRehearsalHost(init, folder, { isCopy: true, ...defined({ back }) })
+/** These limits keep a large state from delaying an urgent patch. The time applies once to the copy, and once to `readEntry`. */
+const sampleLimits: SampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
+
+/** Passes a sample of the real entries to the new `readEntry`, in a separate process. It runs and measures no upgrade. Never rejects. */
+export function replaySample(init: StateRehearsalInit): Promise<StateRehearsalResult> {
+  const { scratch, log, now, onProgress } = init
+  return rehearseOnCopy({ scratch: () => scratch, log }, init, async (folder, signal) => {
+    const begun = now()
+    const { entries, meta } = await copyInto(folder, { ...init, signal }, sampleLimits)
+    const copyMs = now() - begun
+    onProgress({ stage: 'rehearsing' })
+    const replay = await runOnCopy({ ...init, signal }, folder, async host =>
+      toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
+    ).catch((thrown: unknown): Replay => {
+      if (!isVerdict(thrown, signal)) throw thrown
+      // The running code may have caused the hang or the crash. So the version does not fail, and a resume can accept it.
+      const words = `did not finish: ${toClause(messageOf(thrown))}`
+      return {
+        isOfEntries: true,
+        reads: 0,
+        differences: [{ kind: 'error', route: 'readEntry', words, isCaught: true }]
+      }
+    })
+    return { ...unmeasured, stateVersion: meta.current, entries, entriesAfter: entries, copyMs, unread: [], replay }
+  })
+}
+
+function toReplay({ readCount, refused }: ReplayedEntries, { replays }: StateRehearsal): Replay {
+  const replay = { isOfEntries: true, reads: readCount, differences: [] } as const
+  if (refused === undefined) return replay
+  const more = refused.count > 1 ? ` and ${refused.count - 1} more` : ''
+  const words = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${toClause(messageOf(refused.error, 300))}`
+  return { ...replay, differences: [{ kind: 'error', route: 'the new readEntry', words, isCaught: replays === true }] }
+}
+
+function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimits): Promise<CopiedState> {
+  const { signal, onProgress } = init
+  onProgress({ stage: 'copying' })
+  return init
+    .copyState(join(folder, 'state'), {
+      signal,
+      sample,
+      onProgress: ({ bytes }) => onProgress({ stage: 'copying', done: bytes })
+    })
+    .catch((thrown: unknown) => Promise.reject(new NotTried(thrown)))
+}
+
+async function runOnCopy<T>(
+  init: StateRehearsalInit,
+  folder: string,
+  work: (host: HostProcess) => Promise<T>
+): Promise<T> {
+  const { back, running, signal, log } = init
+  const host = await startRehearsalHost(init, folder, { isCopy: true, ...defined({ back, running }) })
   try {
     // Prefer the host that answers calls, but only a little. A much lower priority would starve the rehearsal on a busy machine.
     setPriority(host.pid, getPriority() + 2)
@@ -121,9 +180,8 @@ async function runUpgrade(init: StateRehearsalInit, folder: string, copied: Copi
     log.debug({ err }, 'could not lower the priority of a scratch process')
   }
   try {
-    report()
     await host.load(signal)
-    return await host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) })
+    return await work(host)
   } catch (thrown) {
     signal.throwIfAborted()
     // If the process was killed from outside, for example by the kernel when memory ran low, the upgrade is not at fault.

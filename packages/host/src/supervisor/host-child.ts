@@ -67,6 +67,7 @@ export interface HostProcessInit
     readonly execArgv: readonly string[]
     readonly isCopy?: boolean
     readonly back?: HostPlan
+    readonly running?: HostPlan
   }
 }
 

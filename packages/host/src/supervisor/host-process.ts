@@ -8,6 +8,7 @@ import type {
   QueuedCallQuery,
   QueuedCallSelection,
   RehearsalRun,
+  ReplayedEntries,
   TakenOver,
   TimerControl,
   CopyOptions
@@ -84,7 +85,7 @@ export class HostProcess {
     this.#openMs = openMs
     this.#config = config
     this.#plan = plan
-    this.#plans = scratch?.back === undefined ? [plan] : [plan, scratch.back]
+    this.#plans = [plan, scratch?.back, scratch?.running].filter(each => each !== undefined)
     this.#redact = createRedaction(config)
     this.#child = new HostChild({
       ...init,
@@ -132,7 +133,7 @@ export class HostProcess {
       warmUpIn:
         this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
-      ...defined({ back: scratch?.back, dieAfterCommand })
+      ...defined({ back: scratch?.back, running: scratch?.running, dieAfterCommand })
     } as const
     this.sendMembers()
     try {
@@ -243,13 +244,23 @@ export class HostProcess {
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
-  copyState(to: string, { signal, onProgress }: CopyOptions): Promise<CopiedState> {
-    return this.#control.ask('copyState', to, {
+  copyState(to: string, { signal, sample, onProgress }: CopyOptions): Promise<CopiedState> {
+    const request = { to, ...defined({ sample }) }
+    return this.#control.ask('copyState', request, {
       task: 'copy its state',
       timeoutMs: anyMs,
       signal,
       graceMs: anyMs,
       onProgress
+    })
+  }
+
+  /** Passes the entries of a copy to the new code; see `TransformRehearsal.replay`. @throws InstarError */
+  replayEntries(durationMsMax: number, signal: AbortSignal): Promise<ReplayedEntries> {
+    return this.#control.ask('replayEntries', durationMsMax, {
+      task: 'read the stored entries',
+      timeoutMs: Math.min(anyMs, this.#openMs + durationMsMax),
+      signal
     })
   }
 

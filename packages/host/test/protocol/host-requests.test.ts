@@ -52,13 +52,13 @@ describe('requests to a host process', () => {
 
   it('report their progress', async () => {
     const { peer } = connect({
-      copyState: (to, { report }) => {
+      copyState: ({ to }, { report }) => {
         report({ entries: 1, bytes: to.length })
         return { entries: 1 } as never
       }
     })
-    await peer.ask('copyState', 'here', { ...task, onProgress: note })
-    await peer.ask('copyState', 'there', task)
+    await peer.ask('copyState', { to: 'here' }, { ...task, onProgress: note })
+    await peer.ask('copyState', { to: 'there' }, task)
     expect(events).toEqual([{ entries: 1, bytes: 4 }])
   })
 

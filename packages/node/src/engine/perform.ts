@@ -191,8 +191,8 @@ export class Performer {
     const problem = this.#init.machineProblem()
     const signal = AbortSignal.any([this.#init.signal, cancelled])
     try {
-      await this.#init.driver.rehearse(plans, signal)
-      if (!cancelled.aborted) this.#done(id, { of: 'rehearse', ok: true })
+      const facts = await this.#init.driver.rehearse(plans, signal)
+      if (!cancelled.aborted) this.#done(id, { of: 'rehearse', ok: true, ...facts })
     } catch (thrown) {
       const failure = failureOf(toDriverError(thrown, signal), this.#init.machineProblem() ?? problem)
       if (!cancelled.aborted) this.#done(id, { of: 'rehearse', ok: false, ...failure })
@@ -200,12 +200,12 @@ export class Performer {
   }
 
   async #rehearseState(
-    { id, version, plan, back, roundTrip, replays }: Extract<Effect, { effect: 'rehearseState' }>,
+    { id, version, plan, back, roundTrip, replays, isSample }: Extract<Effect, { effect: 'rehearseState' }>,
     cancelled: AbortSignal
   ): Promise<void> {
     const result = await this.#init.stateRehearsals.run(
       version,
-      { plan, ...defined({ back, roundTrip, replays }) },
+      { plan, ...defined({ back, roundTrip, replays, isSample }) },
       AbortSignal.any([this.#init.signal, cancelled])
     )
     if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))

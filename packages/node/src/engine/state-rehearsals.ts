@@ -21,7 +21,7 @@ import { assertKnown } from './operator-commands.js'
 import type { Engine } from './engine.js'
 import { readNow, wallMs } from '../clock.js'
 
-type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip' | 'replays'>
+type Plans = Omit<RehearsedPlans, 'stateVersion'>
 
 export interface StateRehearsalsInit {
   /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
@@ -38,6 +38,7 @@ interface UnderWay {
   readonly version: number
   /** Identifies the upgrade. The version number is not enough, because two descriptors can share a number after a fork. */
   readonly chainId: string
+  readonly isSample: true | undefined
   readonly cancel: AbortController
   readonly result: Promise<StateRehearsalResult>
   waiting: number
@@ -60,7 +61,9 @@ export class StateRehearsals {
    */
   async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
     const other = this.#underWay
-    if (other !== undefined && (other.chainId !== plans.plan.object.chainId || other.cancel.signal.aborted))
+    // A whole rehearsal can replace a sample, but not the other way round.
+    const canJoin = other?.chainId === plans.plan.object.chainId && (plans.isSample === true || !other.isSample)
+    if (other !== undefined && (!canJoin || other.cancel.signal.aborted))
       return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
     const mine = other ?? this.#begin(version, plans)
     mine.waiting++
@@ -111,6 +114,7 @@ export class StateRehearsals {
     const begun: UnderWay = {
       version,
       chainId: plans.plan.object.chainId,
+      isSample: plans.isSample,
       cancel,
       result,
       waiting: 0,
@@ -162,13 +166,16 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       wasKilled: wasKilled(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs } = result.report
+  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs }) }
+    rehearsed: {
+      ...rehearsed,
+      ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
+    }
   }
 }
 
@@ -177,4 +184,4 @@ function notNow(sentence: string): StateRehearsalResult {
 }
 
 /** The result of a rehearsal. */
-export type RehearsalReport = StateRehearsalReport & { readonly version: number }
+export type RehearsalReport = Omit<StateRehearsalReport, 'isSample'> & { readonly version: number }

@@ -135,6 +135,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     role: code.role,
     className: code.className,
     implementation: code.implementation.name,
+    ...(code.readEntry && { hasReadEntry: true }),
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,
       kind,

@@ -11,7 +11,7 @@ type QueryNames<C extends Contract> = {
  * upgrade build --health` can override individual settings.
  */
 export interface HealthInit<To extends Contract> {
-  /** If false, the rehearsal of a program replays no recent requests. Default: true. */
+  /** If false, the rehearsal replays no recent requests and no stored entries. Default: true. */
   readonly replay?: boolean
   /** The warm-up period at the start of the trial, during which calls do not count towards the result. Default: 0. */
   readonly waitMs?: number

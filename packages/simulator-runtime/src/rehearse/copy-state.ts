@@ -1,4 +1,4 @@
-import { closing, invariant, type StateMeta } from '@instar/core'
+import { invariant, type StateMeta } from '@instar/core'
 import type { Database, Snapshot } from '@instar/disk/level'
 import type { BackgroundBuildInit } from '../build/background-build.js'
 import { Pace } from '../state/pace.js'
@@ -9,12 +9,21 @@ import { listSpaces, prefixOf } from '../state/spaces.js'
 import { Layer, toBytes } from '../state/layer.js'
 import { writeLayerSynced } from '../state/store.js'
 import { afterPrefix } from '../state/view.js'
+import { sampleEntries, type KeyRange } from './sample-entries.js'
 
 export interface CopyInit extends Pick<BackgroundBuildInit, 'store' | 'calls' | 'signal'> {
   /** The directory of the state. `to` is the directory of the copy and must not exist yet. */
   readonly from: string
   readonly to: string
   readonly onProgress: (progress: CopyProgress) => void
+  readonly sample?: SampleLimits | undefined
+}
+
+/** The limits of a partial copy. The copy ends when it reaches one of them. */
+export interface SampleLimits {
+  readonly entriesMax: number
+  readonly bytesMax: number
+  readonly durationMsMax: number
 }
 
 /** How much of the state has been copied so far. */
@@ -23,7 +32,7 @@ export interface CopyProgress {
   readonly bytes: number
 }
 
-/** Describes a complete copy of a state. */
+/** Describes a finished copy of a state. */
 export interface CopiedState extends CopyProgress {
   readonly meta: StateMeta
 }
@@ -56,28 +65,43 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
   }
 }
 
-/** Copies entries in the order of their keys, so that the new database does not have to sort them again. */
 async function copyEntries(init: CopyInit, snapshot: Snapshot, copy: Database, { spaces }: StateMeta) {
   const progress = { entries: 0, bytes: 0 }
   const pace = new Pace(init)
-  for (const prefix of [...new Set(listSpaces(spaces))].sort().map(prefixOf)) {
-    const range = { gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }
-    const iterator = init.store.db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as typeof range)
-    const copyPart = async (): Promise<number> => {
-      const part = await iterator.nextv(entriesAtOnce)
-      await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
-      progress.entries += part.length
-      for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
-      return part.length
+  const prefixes = [...new Set(listSpaces(spaces))].sort().map(prefixOf)
+  const ranges = prefixes.map(prefix => ({ gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }))
+  const parts = (init.sample === undefined ? listInOrder : sampleEntries)(init.store.db, snapshot, ranges)
+  const { entriesMax = Infinity, bytesMax = Infinity, durationMsMax = Infinity } = init.sample ?? {}
+  const endMs = performance.now() + durationMsMax
+  const copyPart = async (): Promise<boolean> => {
+    const { done, value: part } = await parts.next()
+    if (done === true) return false
+    await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
+    progress.entries += part.length
+    for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
+    return progress.entries < entriesMax && progress.bytes < bytesMax && performance.now() < endMs
+  }
+  try {
+    for (let hasMore = true; hasMore;) {
+      hasMore = await pace.onDisk(copyPart)
+      init.onProgress({ ...progress })
+      await pace.rest()
+      init.signal.throwIfAborted()
     }
-    await closing(iterator, async () => {
-      for (let hasMore = true; hasMore;) {
-        hasMore = (await pace.onDisk(copyPart)) > 0
-        init.onProgress({ ...progress })
-        await pace.rest()
-        init.signal.throwIfAborted()
-      }
-    })
+  } finally {
+    await parts.return()
   }
   return progress
+}
+
+/** Returns entries in the order of their keys, so that the new database does not have to sort them again. */
+async function* listInOrder(db: Database, snapshot: Snapshot, ranges: readonly KeyRange[]) {
+  for (const range of ranges) {
+    const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as KeyRange)
+    try {
+      for (let part; (part = await iterator.nextv(entriesAtOnce)).length > 0;) yield part
+    } finally {
+      await iterator.close()
+    }
+  }
 }

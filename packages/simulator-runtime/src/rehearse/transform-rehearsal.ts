@@ -8,6 +8,7 @@ import { loadCode, type LoadedCode } from '../code/load-code.js'
 import { readMeta } from '../state/meta.js'
 import { runBack, type BackRun } from './run-back.js'
 import { examineSpace, verifyStep } from './examine-state.js'
+import { mapSpacesToCode, replayEntries, type ReplayedEntries } from './replay-entries.js'
 
 /** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -16,6 +17,8 @@ export interface TransformRehearsalInit extends Pick<
 > {
   /** The host plan for the rollback. Present if the peer would run a reverse transform after a failed trial (§8). */
   readonly back?: HostPlan
+  /** The host plan that serves now. Present if the upgrade keeps the state as it is. */
+  readonly running?: HostPlan
   readonly signal: AbortSignal
 }
 
@@ -30,6 +33,8 @@ export interface RehearsalRun {
   readonly unread: readonly string[]
   /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
   readonly back?: BackRun
+  /** Present if the upgrade keeps the state as it is. */
+  readonly replayed?: ReplayedEntries
 }
 
 /**
@@ -57,18 +62,38 @@ export class TransformRehearsal {
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
   async run(): Promise<RehearsalRun> {
+    const replayed = this.#init.running && (await this.replay(Infinity))
     const begun = performance.now()
+    return this.#withCopy(async (place, before) => {
+      const watch = new Watch()
+      const meta = await this.#applyPlanToState(place.db, watch)
+      const pauseMs = performance.now() - begun - watch.besideMs - this.#beforeThePause(watch, before)
+      const examined = await this.#examine(place, meta, replayed && before)
+      const back = await this.#rollBack(place, before)
+      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back, replayed }) }
+    })
+  }
+
+  /**
+   * Passes the existing entries to the new code; see `replayEntries`. It runs no upgrade, so the copy may be a sample.
+   *
+   * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
+   */
+  replay(durationMsMax: number): Promise<ReplayedEntries> {
+    const { running, load } = this.#init
+    const code = this.#code
+    invariant(code !== undefined && running !== undefined, 'a replay has the new code and the running plan')
+    const loadRunning = (): Promise<LoadedCode> => loadCode(running, load)
+    return this.#withCopy(({ db }, { spaces }) => replayEntries({ db, spaces, code, loadRunning, durationMsMax }))
+  }
+
+  async #withCopy<T>(work: (place: Place, meta: StateMeta) => Promise<T>): Promise<T> {
     const { stateDirectory: directory, signal } = this.#init
     const db = await openDatabase(directory)
     try {
-      const before = await readMeta(db, directory)
-      invariant(before !== undefined, 'the copy of a state has a record')
-      const watch = new Watch()
-      const meta = await this.#applyPlanToState(db, watch)
-      const pauseMs = performance.now() - begun - watch.besideMs - this.#beforeThePause(watch, before.meta)
-      const examined = await this.#examine({ db, directory }, meta)
-      const back = await this.#rollBack({ db, directory }, before.meta)
-      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back }) }
+      const found = await readMeta(db, directory)
+      invariant(found !== undefined, 'the copy of a state has a record')
+      return await work({ db, directory }, found.meta)
     } catch (error) {
       signal.throwIfAborted()
       throw stateError(error, directory)
@@ -107,14 +132,19 @@ export class TransformRehearsal {
     return runBack({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
   }
 
-  /** Checks the states of all versions that the peer will serve. */
-  async #examine(place: Place, { spaces }: StateMeta): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
+  /** Checks the states of all versions that the peer will serve. The states of `replayed` are only counted. */
+  async #examine(
+    place: Place,
+    { spaces }: StateMeta,
+    replayed: StateMeta | undefined
+  ): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
     const code = this.#code
-    for (const facade of code === undefined ? [] : [code.object, ...code.past, ...code.future]) {
-      const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
-      if (space === undefined) continue
-      const { entries, bytes } = await examineSpace(place, space, facade, this.#init.signal)
+    invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
+    const checked = new Set(replayed && mapSpacesToCode(replayed.spaces, code).values())
+    for (const [space, facade] of mapSpacesToCode(spaces, code)) {
+      const reader = checked.has(facade) ? { ...facade, readEntry: undefined } : facade
+      const { entries, bytes } = await examineSpace(place, space, reader, this.#init.signal)
       found.entries += entries
       found.bytes += bytes
       if (entries > 0 && facade.readEntry === undefined)

@@ -8,7 +8,8 @@ import {
   defined,
   errorCodeOf,
   type Rollback,
-  type StateMeta
+  type StateMeta,
+  keepsState
 } from '@instar/core'
 import { committedMethod, decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
@@ -16,7 +17,7 @@ import type { ConfigValues } from '../definition/config.js'
 import { HostRuntime } from '../host-runtime.js'
 import type { CallRequest, HostRuntimeInit, OutgoingCall, StateProgress } from '../host-types.js'
 import { encodeMembers, onlyMember, standInId, type ClassMembers, type ListedMember } from '../members.js'
-import type { CopiedState } from '../rehearse/copy-state.js'
+import type { CopiedState, SampleLimits } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
@@ -247,12 +248,18 @@ export class TestObject {
   }
 
   /** Copies the current state, and prepares a test of the upgrade on this copy. */
-  async rehearse(version: number): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }> {
+  async rehearse(
+    version: number,
+    sample?: SampleLimits
+  ): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }> {
     const to = join(this.#init.directory, `copy-${++this.#copies}`)
     const { signal } = new AbortController()
-    const copied = await this.#host.copyState(to, { signal, onProgress: () => undefined })
+    const copied = await this.#host.copyState(to, { signal, sample, onProgress: () => undefined })
+    const plan = this.#plans.planOf(afterUpgrade(this.#servedVersions, version))
+    const steps = plan.steps.filter(step => step.to > copied.meta.current)
     const rehearsal = new TransformRehearsal({
-      plan: this.#plans.planOf(afterUpgrade(this.#servedVersions, version)),
+      plan,
+      ...(keepsState({ steps }) && { running: this.#plans.planOf(this.#servedVersions) }),
       ...this.#plans.backFrom(version, this.#servedVersions),
       network,
       load: ref => this.#plans.load(ref),

@@ -238,6 +238,7 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
     progress.attempt = 0
     progress.cause = undefined
     progress.isRehearsed = true
+    progress.hasReadEntry = outcome.hasReadEntry
   } else if (outcome.needsConfig === true) {
     progress.neededConfig = outcome.cause
   } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {

@@ -12,7 +12,7 @@ import { refusalOf } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
-import type { RehearsedState, RoundTripPlans } from '../../state/rehearsed-state.js'
+import { unmeasured, type RehearsedState, type RoundTripPlans } from '../../state/rehearsed-state.js'
 import { isWaived, type PeerState, type VersionProgress } from '../../state/state.js'
 import { stopOf } from '../../state/stop.js'
 import { isLooping } from '../../hosting/supervise.js'
@@ -39,10 +39,15 @@ import { isReady } from '../../problems/problems.js'
 // - If the replay of recent reads catches a program, the version counts as an inconclusive trial. The peer waits for a person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
+// A class without a transform needs no whole copy. If it has `readEntry`, the peer only replays a sample of the entries, which can catch it.
+//
 // Stopping a version also cancels its rehearsal (P1).
 
 /** The pauses between inconclusive rehearsals. They are long, because each rehearsal copies the data and suspends the program. */
 const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
+
+/** After this many failed attempts to replay a sample, the peer upgrades without one. The upgrade may repair the cause of the failures. */
+const sampleAttemptsMax = 3
 
 /**
  * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
@@ -59,7 +64,8 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Wo
 function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined {
   const { state, now } = turn
   const { version, rehearsal } = progress
-  if (!needsRehearsal(state, version) || rehearsalOf(state, progress) !== undefined) return undefined
+  const isSample = needsSample(state, progress) || undefined
+  if (!(isSample ?? needsRehearsal(state, version)) || rehearsalOf(state, progress) !== undefined) return undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
@@ -85,7 +91,7 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   if (!askSettled(turn, progress)) return tried ?? askingWords
   rehearsal.effect = nextEffectId(turn)
   const { stateVersion: _, ...plans } = plan
-  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans })
+  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...defined({ isSample }) })
   return tried ?? `testing ${subject} ${onCopy}`
 }
 
@@ -96,8 +102,19 @@ function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number):
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
 
+/** Whether the only test on the real state is a replay of sampled entries. */
+function needsSample(state: Readonly<PeerState>, { version, hasReadEntry }: VersionProgress): boolean {
+  return hasReadEntry === true && !needsRehearsal(state, version) && whyNoReplay(state, version) === undefined
+}
+
+/** Returns the last rehearsal on the current state, if it has measured the upgrade's pause and disk space. */
+export function measurementsOf(state: Readonly<PeerState>, progress: VersionProgress): RehearsedState | undefined {
+  const passed = rehearsalOf(state, progress)
+  return passed?.isSample ? undefined : passed
+}
+
 /** Returns the result of the last successful rehearsal, or undefined if it does not apply to the current state. */
-export function rehearsalOf(
+function rehearsalOf(
   { host }: Readonly<PeerState>,
   { rehearsal: { passed } }: VersionProgress
 ): RehearsedState | undefined {
@@ -109,8 +126,10 @@ export interface RehearsedPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
   readonly roundTrip?: RoundTripPlans
-  /** Set if the rehearsal also replays recent reads. */
+  /** Set if the rehearsal also replays recent reads or stored entries. */
   readonly replays?: true
+  /** Set if the rehearsal only replays a sample of the entries. */
+  readonly isSample?: true
   readonly stateVersion: number
 }
 
@@ -186,9 +205,9 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     const { doubt, skipped, replay } = outcome.rehearsed
     const last = rehearsalOf(state, progress)?.replay
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // Only a replay of the same routes can clear a release that was caught.
-    if (isCaught(progress) && last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true)
-      return
+    // Only a replay of the same routes can clear a program that was caught. For a class, the operator's rehearsal reads all entries.
+    const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
+    if (isCaught(progress) && missesRoute && !last.isOfEntries) return
     if (doubt !== undefined && doubt !== state.isolationCauses && !isWaived(progress, 'rehearsal')) {
       const retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
@@ -208,11 +227,22 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
+    if (rehearsal.attempt >= sampleAttemptsMax) maybeSkipSample(turn, progress, outcome.cause)
   } else if (isReady(progress)) {
     const { cause } = outcome
     const withOutput = `its rehearsal on a copy of the state failed: ${wholeWords(cause)}`
     setPhase(turn, version, 'failed', { cause, reason: { ...cause, withOutput } })
   }
+}
+
+function maybeSkipSample(turn: Turn, progress: VersionProgress, cause: Words): void {
+  const { state, now } = turn
+  const { stateVersion } = state.host
+  if (!needsSample(state, progress) || stateVersion === undefined || rehearsalOf(state, progress) !== undefined) return
+  const skipped = `${sampleAttemptsMax} attempts failed: ${wholeWords(cause)}`
+  const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
+  Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
+  keepRehearsed(turn, progress, { ...unmeasured, stateVersion, atMs: now.wallMs, replay })
 }
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
@@ -254,7 +284,7 @@ export function withPause(state: Readonly<PeerState>, progress: VersionProgress,
 
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */
 export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
-  const passed = rehearsalOf(state, progress)
+  const passed = measurementsOf(state, progress)
   if (passed === undefined) return {}
   if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
   const pause = durationWords(Math.max(1, passed.pauseMs))

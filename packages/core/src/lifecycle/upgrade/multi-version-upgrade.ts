@@ -1,8 +1,13 @@
 import { backoffMs } from '../../config.js'
-import type { LoadOutcome } from '../../state/input.js'
+import { caughtBy } from '../../health/replay.js'
+import { keepsState } from '../../host-plan/host-plan.js'
+import { goalAt, planOf } from '../../hosting/goal.js'
+import { isLooping } from '../../hosting/supervise.js'
+import { whyNoReplay } from '../../state/replays.js'
+import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { PeerState, Walk } from '../../state/state.js'
 import { haltOrForkOf } from '../../state/stop.js'
-import { progressOf, setPhase, type Turn } from '../../state/turn.js'
+import { nextEffectId, progressOf, setPhase, type Turn } from '../../state/turn.js'
 
 /** Returns the multi-version upgrade that leads to this version, while that upgrade's host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {
@@ -17,11 +22,30 @@ export function isWalkStopped(state: Readonly<PeerState>, { from, to }: Walk): b
 
 export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): void {
   walk.effect = undefined
-  if (outcome.ok) walk.isRehearsed = true
+  if (outcome.ok) walk.isRehearsed = !(outcome.hasReadEntry === true && maybeReplaySample(turn, walk))
   else if (outcome.transient && outcome.needsConfig !== true) {
     walk.attempt++
     walk.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, walk.attempt)
   } else walkFailed(turn, walk, outcome.step)
+}
+
+/** Starts a replay of stored entries, if the last version gets them as they are. Returns whether it has started one. */
+function maybeReplaySample(turn: Turn, walk: Walk): boolean {
+  const { state } = turn
+  const version = walk.to
+  const plan = planOf(state, goalAt(state, version), 0)
+  if (!keepsState(plan) || whyNoReplay(state, version) !== undefined || state.resumed.has(version)) return false
+  if (isLooping(turn)) return false
+  walk.effect = nextEffectId(turn)
+  turn.effects.push({ effect: 'rehearseState', id: walk.effect, version, plan, replays: true, isSample: true })
+  return true
+}
+
+/** Unless the replay has passed, the peer upgrades one version at a time. It then stops before the version that refuses its entries. */
+export function walkReplayed(turn: Turn, walk: Walk, outcome: RehearsalOutcome): void {
+  walk.effect = undefined
+  if (outcome.ok && caughtBy(outcome.rehearsed.replay) === undefined) walk.isRehearsed = true
+  else walkFailed(turn, walk, undefined)
 }
 
 /**

@@ -10,6 +10,10 @@ const differenceSchema = z.object({
 
 export const replaySchema = z
   .object({
+    isOfEntries: z
+      .literal(true)
+      .optional()
+      .describe('Set for a class. Each read passes a stored entry to `readEntry`.'),
     reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
     routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),

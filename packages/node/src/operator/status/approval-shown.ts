@@ -95,9 +95,9 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
 
 /** The rehearsal measures the pause, but a peer that asks rehearses only after the approval. */
 function pauseWords(state: Readonly<PeerState>, { rehearsal, version }: VersionProgress, allowedMs = 0): string {
-  const { pauseMs, skipped, overlaps } = rehearsal.passed ?? {}
+  const { pauseMs, skipped, overlaps, isSample } = rehearsal.passed ?? {}
   if (overlaps === true) return 'none, because the releases overlap'
-  if (pauseMs !== undefined)
+  if (pauseMs !== undefined && !isSample)
     return `about ${durationWords(Math.max(1, pauseMs))}${skipped === undefined ? '' : ', plus the migration and the start'}`
   if (effectivePolicy(state).windows !== undefined) return 'not measured yet; it begins in a maintenance window'
   const limitMs = Math.max(state.config.holdMs ?? 0, allowedMs)

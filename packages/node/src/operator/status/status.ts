@@ -206,7 +206,10 @@ function versionStatus(
     ...defined({ stop: isInForce ? stop?.reason : undefined, approval: awaitedApprovalOf(state, progress) }),
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
     spread,
-    ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
+    ...defined({
+      rehearsed:
+        passed === undefined || passed.isSample || version <= state.running ? undefined : rehearsedShown(passed)
+    })
   }
 }
 

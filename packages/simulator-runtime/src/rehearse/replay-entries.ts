@@ -1,0 +1,70 @@
+import { defined, messageOf, type StateSpaces } from '@instar/core'
+import type { Database } from '@instar/disk/level'
+import { shown } from '../build/mapping-run.js'
+import { EntryOfState } from '../build/state-mapping.js'
+import type { FacadeCode } from '../code/facade.js'
+import type { LoadedCode } from '../code/load-code.js'
+import { partsOf, storedEntries } from '../state/merged-entries.js'
+import { prefixOf, withinSpace } from '../state/spaces.js'
+import { prefixRange } from '../state/view.js'
+
+/** The result of passing stored entries to the `readEntry` functions of new code. */
+export interface ReplayedEntries {
+  readonly readCount: number
+  /** The entries that only the new code refuses: their number, and the key and error of the first. */
+  readonly refused?: { readonly count: number; readonly key: string; readonly error: string }
+}
+
+interface ReplayInit {
+  readonly db: Database
+  readonly spaces: StateSpaces
+  readonly code: LoadedCode
+  /** Called only after a refusal, so that faulty running code cannot disturb the rehearsal of its repair. */
+  readonly loadRunning: () => Promise<LoadedCode>
+  /** After this time, the remaining entries are left out. */
+  readonly durationMsMax: number
+}
+
+/** Passes existing entries to the new `readEntry` of their object or simulation object. Ignores an entry that the running code refuses too. */
+export async function replayEntries(init: ReplayInit): Promise<ReplayedEntries> {
+  const { db, spaces, code, loadRunning, durationMsMax } = init
+  const endMs = performance.now() + durationMsMax
+  let readCount = 0
+  let refused: ReplayedEntries['refused']
+  let running: Map<string, FacadeCode> | undefined
+  for (const [space, facade] of mapSpacesToCode(spaces, code)) {
+    if (facade.readEntry === undefined) continue
+    for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
+      for (const [key, value] of part) {
+        if (performance.now() > endMs) return { readCount, ...defined({ refused }) }
+        readCount++
+        const entry = new EntryOfState(withinSpace(key), value)
+        const error = await validateEntry(facade, entry)
+        if (error === undefined) continue
+        running ??= mapSpacesToCode(spaces, await loadRunning())
+        if ((await validateEntry(running.get(space), entry)) === undefined)
+          refused = { key: shown(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
+      }
+  }
+  return { readCount, ...defined({ refused }) }
+}
+
+/** Returns the object or simulation object that uses each space. */
+export function mapSpacesToCode(spaces: StateSpaces, { object, past, future }: LoadedCode): Map<string, FacadeCode> {
+  const owners = new Map<string, FacadeCode>()
+  for (const facade of [object, ...past, ...future]) {
+    const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
+    if (space !== undefined) owners.set(space, facade)
+  }
+  return owners
+}
+
+/** Returns the error of `readEntry`, if it throws. Code without that function accepts every entry. */
+async function validateEntry(facade: FacadeCode | undefined, entry: EntryOfState): Promise<string | undefined> {
+  try {
+    await facade?.readEntry?.(entry)
+    return undefined
+  } catch (error) {
+    return messageOf(error)
+  }
+}

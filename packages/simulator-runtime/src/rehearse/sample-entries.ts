@@ -1,0 +1,44 @@
+// Entries of one kind share a key prefix, such as a sublevel or `user:`. A sample must not miss a small collection behind a large one.
+// So it takes a few entries from a range of keys, and splits the rest of that range at the first byte in which its keys differ. Both halves
+// go to the end of a queue. Without a limit, this breadth-first search returns every entry exactly once.
+
+import { closing } from '@instar/core'
+import type { Database, Snapshot } from '@instar/disk/level'
+
+/** The keys from `gte` up to, but without, `lt`. */
+export interface KeyRange {
+  readonly gte: Buffer
+  readonly lt: Buffer
+}
+
+const entriesPerRange = 16
+
+/** Returns the entries of these ranges in small parts, in an order that reaches many different key prefixes early. */
+export async function* sampleEntries(
+  db: Database,
+  snapshot: Snapshot,
+  ranges: readonly KeyRange[]
+): AsyncGenerator<Array<[Buffer, Buffer]>, void> {
+  const queue = [...ranges]
+  for (const { gte, lt } of queue) {
+    const iterator = db.iterator({ gte, lt, snapshot })
+    // The database returns fewer entries if they are large.
+    const part = await closing(iterator, () => iterator.nextv(entriesPerRange))
+    const [taken] = part.at(-1) ?? []
+    if (taken === undefined) continue
+    yield part
+    const rest = { gt: taken, lt, snapshot, limit: 1 }
+    const [first] = await db.keys(rest).all()
+    if (first === undefined) continue
+    const [last = first] = await db.keys({ ...rest, reverse: true }).all()
+    const middle = findMiddleKey(first, last)
+    queue.push({ gte: first, lt: middle }, { gte: middle, lt })
+  }
+}
+
+/** Returns a short key above `first` and not above `last`. If the two are equal, returns that key. */
+function findMiddleKey(first: Buffer, last: Buffer): Buffer {
+  const at = last.findIndex((byte, i) => byte !== first[i])
+  if (at < 0) return last
+  return Buffer.concat([last.subarray(0, at), Buffer.of(Math.ceil(((first[at] ?? 0) + last.readUInt8(at)) / 2))])
+}
