@@ -60,8 +60,10 @@ export {
   isHttpAnswer,
   type HttpAnswer,
   dependsOnCode,
+  isProvisionalRevision,
   isRetryable,
   toCallError,
+  toProvisional,
   type CallErrorCode,
   type CallErrorDetail
 } from './call/call-error.js'

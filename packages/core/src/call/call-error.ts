@@ -124,6 +124,22 @@ export function dependsOnCode(code: CallErrorCode): boolean {
   return ['Disallowed', 'InvalidInput', 'OutOfContract', 'OutgoingCallInCommand', 'UnknownMethod'].includes(code)
 }
 
+/**
+ * Whether a peer may soon answer the calls of a revision with other code (§9).
+ *
+ * @param running the revision of the peer's object. A future simulation object serves each higher one.
+ * @param isChanging whether the peer's object may itself be replaced, as during a trial
+ */
+export function isProvisionalRevision(revision: number, running: number, isChanging: boolean): boolean {
+  return isChanging || revision > running
+}
+
+/** Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call (§9). */
+export function toProvisional(error: CallError): CallError {
+  const { code, detail } = error
+  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
+}
+
 const known: ReadonlySet<string> = new Set(callErrorCodes)
 
 /** Whether a text is an error code that this release knows. */

@@ -1,3 +1,4 @@
+import { isProvisionalRevision } from '../call/call-error.js'
 import { chainIdPrefix, classAt } from '../version-log/version-log.js'
 import { divergedAt, isSkipped } from '../state/history.js'
 import { isLeftOut } from './probation.js'
@@ -102,7 +103,8 @@ export function routesOf(state: PeerState): Routes {
         const cause = ownWords(state.versions.get(version)?.cause)
         return { ...base, state: 'retired', ...defined({ cause }) }
       }
-      const isProvisional = isChanging || at.revision > classAt(log, lineage, state.running).revision || undefined
+      const isProvisional =
+        isProvisionalRevision(at.revision, classAt(log, lineage, state.running).revision, isChanging) || undefined
       return { ...base, state: 'served', revision: at.revision, ...defined({ isProvisional }) }
     })
   return { entries, served, newest, ...defined({ divergedAt: diverged }) }

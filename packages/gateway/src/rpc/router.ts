@@ -1,7 +1,7 @@
 import {
   CallError,
-  dependsOnCode,
   toCallError,
+  toProvisional,
   type Routes,
   createThrottle,
   defined,
@@ -91,15 +91,6 @@ export function createRouter(init: RouterInit): Router {
       throw failed(caller, header, mayEnd ? toProvisional(error) : error)
     }
   }
-}
-
-/**
- * Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
- * it (§9).
- */
-function toProvisional(error: CallError): CallError {
-  const { code, detail } = error
-  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

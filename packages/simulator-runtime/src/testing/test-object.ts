@@ -7,6 +7,9 @@ import {
   CallError,
   defined,
   errorCodeOf,
+  isProvisionalRevision,
+  toCallError,
+  toProvisional,
   type Rollback,
   type StateMeta,
   keepsState
@@ -188,13 +191,29 @@ export class TestObject {
 
   /** Answers a call that the test object `from` has passed to its `overrides.outgoing`. This connects test objects. @throws CallError */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
-    if (call.method === committedMethod) return encodeValue(!this.#servedVersions.onTrial)
     const revision = this.#plans.revisionWith(call.contractId)
     if (revision === undefined)
       throw new CallError('UnknownClass', {
         message: `no version of this object has the called contract of ${call.className}`
       })
-    return this.#host.call({ ...call, seq: 0, doneBelow: 0, ...request, version: revision, revision, caller: from })
+    const isProvisional = (): boolean =>
+      isProvisionalRevision(revision, this.#plans.revisionOf(this.current), this.#servedVersions.onTrial)
+    const wasProvisional = isProvisional()
+    if (call.method === committedMethod) return encodeValue(!wasProvisional)
+    try {
+      return await this.#host.call({
+        ...call,
+        seq: 0,
+        doneBelow: 0,
+        ...request,
+        version: revision,
+        revision,
+        caller: from
+      })
+    } catch (thrown) {
+      const error = toCallError(thrown)
+      throw wasProvisional || isProvisional() ? toProvisional(error) : error
+    }
   }
 
   /**
