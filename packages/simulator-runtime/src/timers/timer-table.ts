@@ -5,7 +5,7 @@ import { partsOf } from '../state/merged-entries.js'
 import { CommandAccess } from '../state/request-access.js'
 import type { Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
-import { decodeTimer, encodeTimer, type Timer } from './timer.js'
+import { decodeTimer, encodeTimer, keepsFailing, type Timer } from './timer.js'
 
 interface Summary {
   /** The number of timers per contract version. Versions without timers are omitted. */
@@ -14,9 +14,12 @@ interface Summary {
   readonly clockMs: number
   /** The method and the hash of the members for which the timer of `onMembersChanged` was last set. */
   readonly members?: string | undefined
+  /** The names of some timers that keep failing. Instar 0.4.0 does not update this list, so a reader checks each timer. */
+  readonly failing?: readonly string[] | undefined
 }
 
 const summaryKey = 't!summary'
+const failingNamesMax = 10
 
 /**
  * Stores timers in the state database, outside the states that upgrades replace. Each contract version has a queue sorted by time, and an
@@ -58,8 +61,11 @@ export class TimerTable {
       counts[timer.revision] = (counts[timer.revision] ?? 0) + 1
     }
     this.#write(layer, indexKey(name), timer === undefined ? null : Buffer.from(queueKey(timer), 'latin1'))
+    const names = new Set([...(summary.failing ?? []), name])
+    const failing = [...names].filter(each => keepsFailing(each === name ? timer : this.get(each, layer)))
     this.putSummary(layer, {
       ...summary,
+      failing: failing.length === 0 ? undefined : failing.slice(0, failingNamesMax),
       counts: Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)),
       clockMs: Math.max(summary.clockMs, timer?.writtenMs ?? 0)
     })

@@ -43,6 +43,11 @@ export const timerLimits = {
 
 const retries = { retryMinMs: 1000, retryMaxMs: 600_000 }
 
+/** Whether five attempts in a row have failed, which takes half a minute. The last counted attempt may still run. */
+export function keepsFailing(timer: Timer | undefined): timer is Timer {
+  return timer !== undefined && timer.attempts > 5
+}
+
 /** Returns the timer with a retry already scheduled. It is stored before each attempt, so that even a crash leads to a retry. */
 export function beforeAttempt(timer: Timer, nowMs: number): Timer {
   const attempts = timer.attempts + 1

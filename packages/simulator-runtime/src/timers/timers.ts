@@ -6,7 +6,15 @@ import { hashOfSend, withoutSent, type Send } from '../outbox/send.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
-import { afterClockJumpedBack, afterRun, anyRevision, beforeAttempt, membersTimerName, type Timer } from './timer.js'
+import {
+  afterClockJumpedBack,
+  afterRun,
+  anyRevision,
+  beforeAttempt,
+  keepsFailing,
+  membersTimerName,
+  type Timer
+} from './timer.js'
 import type { HostRuntimeInit } from '../host-types.js'
 
 // A timer runs in two steps:
@@ -33,6 +41,8 @@ export type TimerSelection = { readonly name: string } | { readonly revision: nu
 export interface TimerControl {
   /** The number of all timers. */
   readonly count: number
+  /** Up to ten timers that keep failing. */
+  readonly failing: readonly TimerInfo[]
   /**
    * Returns a batch of due timers for the given contract versions, earliest first. A returned timer becomes due again after a delay, unless
    * the peer runs it.
@@ -74,6 +84,14 @@ export class Timers implements TimerControl {
 
   get count(): number {
     return Object.values(this.#table.summary().counts).reduce((sum, each) => sum + each, 0)
+  }
+
+  get failing(): readonly TimerInfo[] {
+    const { failing = [] } = this.#table.summary()
+    return failing
+      .map(name => this.#table.get(name))
+      .filter(keepsFailing)
+      .map(toInfo)
   }
 
   /** Tells the peer which contract versions have timers. */

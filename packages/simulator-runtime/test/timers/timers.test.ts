@@ -124,6 +124,20 @@ describe('a timer', () => {
     expect(await after(year)).toEqual(['broken'])
   })
 
+  it('counts as failing after five failed attempts, also after a restart, until it succeeds', async () => {
+    await set('broken', { afterMs: 0 })
+    andThen = throwing(new Error('a bug'))
+    for (let attempt = 1; attempt <= 6; attempt++) {
+      expect(object.host.timers()?.failing).toEqual([])
+      await expect(after(hour)).rejects.toThrow('a bug')
+    }
+    await object.restart()
+    expect(object.host.timers()?.failing).toMatchObject([{ name: 'broken', method: 'ring' }])
+    andThen = undefined
+    await after(hour)
+    expect(object.host.timers()?.failing).toEqual([])
+  })
+
   it('recurs without drift, makes up for one missed run, and can clear itself', async () => {
     await set('a', { everyMs: hour })
     expect(await after(10.5 * hour)).toHaveLength(1)
