@@ -41,7 +41,7 @@ export const defaultLimits = {
   outboxCallsPerPeerMax: 1000,
   /** The maximum total size of all calls in the outbox. */
   outboxBytesMax: 64 * 1024 * 1024,
-  /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
+  /** How long the host tries to deliver a call before the call becomes a dead letter. */
   outboxAgeMsMax: 24 * 3_600_000,
   /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   outboxAttemptsMin: 5,
@@ -49,7 +49,14 @@ export const defaultLimits = {
   outboxAttemptMs: 30_000,
   /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
   outboxRetryMsMin: 100,
-  outboxRetryMsMax: 30_000
+  outboxRetryMsMax: 30_000,
+  /** The longest delay between two attempts of a disallowed call. It grows if calls wait for more than ten receivers. */
+  outboxDisallowedRetryMsMax: 5000,
+  /** The maximum number and total size of dead letters. Further calls are discarded, and the status counts them. */
+  deadLettersMax: 10_000,
+  deadLetterBytesMax: 256 * 1024 * 1024,
+  /** How many of the dead letters can be calls that their receivers have declined with `Failed`. A new one replaces the oldest. */
+  declinedLettersMax: 1000
 }
 
 /** Returns the limits of a host. The operator can raise those that make a simulation object fail. */

@@ -39,6 +39,7 @@ import { Preparation } from './build/preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { copyState, type CopiedState, type CopyProgress, type SampleLimits } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
+import type { DeadLetterControl } from './outbox/dead-letter-queue.js'
 import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { takenOver } from './open/take-over.js'
@@ -237,6 +238,11 @@ export class HostRuntime {
   /** Returns the object's outbox, or `undefined` if the host accepts no calls. */
   outbox(): OutboxControl | undefined {
     return this.#accepting()?.outbox
+  }
+
+  /** Returns the calls that the outbox has given up, or `undefined` if the host accepts no calls. */
+  deadLetters(): DeadLetterControl | undefined {
+    return this.#accepting()?.outbox.deadLetters
   }
 
   /**

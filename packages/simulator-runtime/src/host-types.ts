@@ -234,6 +234,19 @@ export interface OutboxStats {
   readonly fullest?: string
   /** A receiver that has banned the method of its first waiting call, after it may have started that call. */
   readonly bannedBy?: string
+  /** The oldest calls that keep failing, one for each receiver. */
+  readonly stalled?: StalledCall[]
+}
+
+/** A queued call that is disallowed, is parked, or has failed several times. */
+export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
+  readonly id: string
+  readonly queuedMs: number
+  /** The code of the last error. `reason` is the start of its text. */
+  readonly lastError: string
+  readonly reason: string
+  /** The number of calls that wait for the same receiver, including this one. */
+  readonly waiting: number
 }
 
 /** Passes HTTP headers and status between the caller and the program, for a call that arrived over HTTP. */

@@ -7,6 +7,7 @@ export type {
   OutboxStats,
   OutgoingCall,
   SimulationFailed,
+  StalledCall,
   StateProgress,
   TakenOver,
   HttpExchange
@@ -18,9 +19,16 @@ export type { CopiedState, CopyProgress, SampleLimits } from './rehearse/copy-st
 export type { ReplayedEntries } from './rehearse/replay-entries.js'
 export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
-export { anyRevision, timerLimits } from './timers/timer.js'
+export { anyRevision, membersTimerName, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
-export { unsentCalls } from './outbox/unsent-calls.js'
+export type { DeadLetter } from './outbox/dead-letter.js'
+export type {
+  DeadLetterRetry,
+  DeadLetterSelection,
+  DeadLetterStats,
+  RetriedLetters
+} from './outbox/dead-letter-queue.js'
+export { markRestoredCalls } from './outbox/restored-calls.js'
 export { configOfProgram, Configs } from './code/configs.js'
 export { countedOutcome, exceptions } from './code/failures.js'
 export { failedAt } from './code/load-code.js'

@@ -11,6 +11,11 @@ import {
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
 import { parseContent } from '../../../packages/program/dist/replay/answer.js'
+import {
+  decodeLetter,
+  encodeLetter,
+  toUnreadableLetter
+} from '../../../packages/simulator-runtime/dist/outbox/dead-letter.js'
 import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/outbox/send.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
 import type { Decoder } from '../decoder.js'
@@ -103,6 +108,12 @@ export function runtimeDecoders(): readonly Decoder[] {
       isRead: () => true
     },
     { name: 'timer', covers: ['simulator-runtime:decodeTimer'], seeds: [timer], decode: decodeTimer },
+    {
+      name: 'dead letter',
+      covers: ['simulator-runtime:decodeLetter'],
+      seeds: [encodeLetter(toUnreadableLetter('o!1', 9, 5))],
+      decode: decodeLetter
+    },
     { name: 'send that waits', covers: ['simulator-runtime:decodeSend'], seeds: [send], decode: decodeSend }
   ]
 }

@@ -26,7 +26,7 @@ import {
   syncTree,
   type BackedUpFolder
 } from '@instar/program'
-import { readStateMeta, unsentCalls } from '@instar/simulator-runtime/host'
+import { markRestoredCalls, readStateMeta } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { packFolder, unpackFolder, type AsOwner } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
@@ -146,11 +146,11 @@ async function assertSamePeer(
 }
 
 async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, init: RestoreBackupInit): Promise<void> {
-  const count = await unsentCalls(state, peer, init.queuedCalls === 'drop' ? 'drop' : 'count')
+  const count = await markRestoredCalls(state, peer, init.queuedCalls ?? 'send')
   if (count === 0 || init.queuedCalls !== undefined) return
   throw new InstarError(
     'BadInput',
-    `${init.file} has ${plural(count, 'queued call')} that the peer may have sent after the backup: add --queued-calls send, which can run a call twice, or --queued-calls drop, which can lose it.`
+    `${init.file} has ${plural(count, 'queued call')} that the peer may have sent after the backup: add --queued-calls send, which can run a call twice, or --queued-calls drop, which makes it a dead letter.`
   )
 }
 

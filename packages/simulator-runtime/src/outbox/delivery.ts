@@ -2,13 +2,14 @@ import { CallError, defined, isRetryable, messageOf } from '@instar/core'
 import { callWithValues, committedMethod, openSession, outboxArguments } from '../codec/index.js'
 import { countedOutcome } from '../code/failures.js'
 import type { EndedCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import type { DeadLetterCause } from './dead-letter.js'
 import { Removals } from './removals.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
 import { hasExpired, type Waiting } from './queued-call.js'
 
 /** How a call leaves the outbox. */
-export type Ending = 'delivered' | 'refused' | 'givenUp' | 'cleared'
+export type Ending = 'delivered' | DeadLetterCause
 
 export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
   readonly limits: HostRuntimeLimits
@@ -20,7 +21,11 @@ export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' |
   readonly store: (waiting: Waiting) => Promise<void>
   readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
   /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. `cut` ends it early. */
-  readonly pause: (attempts: number, error?: unknown, cut?: AbortSignal) => Promise<void>
+  readonly pause: (
+    call: Pick<Waiting, 'attempts' | 'wasDisallowed'>,
+    error?: unknown,
+    cut?: AbortSignal
+  ) => Promise<void>
   /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
   readonly isHalfFull: (calls: number) => boolean
   /** Like `isHalfFull`, but true only if commands get `Busy` now or soon. */
@@ -33,6 +38,8 @@ export interface DeliveryInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' |
 
 /** A receiver can put off the expiry of a call by 30 days at most. Otherwise a dishonest one could take room in the outbox forever. */
 const heldMsMax = 30 * 86_400_000
+
+const reasonCharactersMax = 300
 
 /**
  * Sends the queued calls to one receiver, one at a time and in commit order (§9).
@@ -75,6 +82,14 @@ export class Delivery {
   /** The call that is being sent, or is sent next. */
   get first(): Waiting | undefined {
     return this.#queue[0]
+  }
+
+  /** The call that holds up the queue, or else the first parked call. A call counts once it is disallowed or has failed several times. */
+  get stalled(): Waiting | undefined {
+    const { outboxAttemptsMin } = this.#init.limits
+    const { first } = this
+    const isStalled = first?.lastError !== undefined && (first.wasDisallowed ?? first.attempts >= outboxAttemptsMin)
+    return isStalled ? first : this.#parked[0]
   }
 
   /** All calls that wait for this receiver. */
@@ -128,7 +143,7 @@ export class Delivery {
     if (this.#parked.length === 0) this.#passed = 0
     if (removed.length > 0 && this.size === 0) this.#init.onBusy(-1)
     for (const each of removed) this.#warn(each, undefined, 'the operator has removed a call to another peer')
-    await Promise.all(removed.map(each => this.#init.remove(each, 'cleared')))
+    await Promise.all(removed.map(each => this.#init.remove(each, 'removed')))
     return removed
   }
 
@@ -146,7 +161,7 @@ export class Delivery {
     if (next.send.session !== '' && this.#synced !== next) return this.#sync(next)
     const isTooOld = this.#isTooOld(next)
     if (isTooOld) this.#warn(next, undefined, 'a call to another peer was given up: it has waited too long')
-    const ending = isTooOld ? 'givenUp' : await this.#attempt(next)
+    const ending = isTooOld ? 'expired' : await this.#attempt(next)
     if (ending === undefined) return
     if (ending === 'delivered' && this.#parked.length > 0) this.#passed++
     this.#queue.shift()
@@ -185,7 +200,7 @@ export class Delivery {
     const isNumbered = waiting.send.session !== ''
     waiting.isUnderWay = false
     if (isNumbered) this.#count(waiting, countedOutcome(error))
-    if (error instanceof CallError) waiting.lastError = error.code
+    if (error instanceof CallError) noteError(waiting, error)
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
@@ -202,10 +217,10 @@ export class Delivery {
         return verdict
       case 'refused':
         this.#warn(waiting, error, `a call to another peer was refused: ${messageOf(error)}`)
-        return verdict
+        return noteRefusal(waiting, error)
       case 'lost':
         this.#warn(waiting, error, 'it is unknown whether a call to another peer has run; it is not sent again')
-        return 'givenUp'
+        return 'unknownOutcome'
       case 'park':
         if (!isNumbered) break
         this.#warn(waiting, error, `a call waits until its receiver has committed or rolled back: ${messageOf(error)}`)
@@ -216,8 +231,8 @@ export class Delivery {
       case 'renumber':
         if (!isNumbered) break
         waiting.renumbered++
-        // The receiver may have lost the session.
-        this.#session = undefined
+        // The receiver may have lost the session. A disallowed call can wait for days, and must not open a session for each attempt.
+        if (waiting.lastError !== 'Disallowed') this.#session = undefined
         await this.#dropNumber(waiting)
         break
       case 'retryOnce':
@@ -225,7 +240,7 @@ export class Delivery {
         break
       case 'retry':
     }
-    await this.#init.pause(waiting.attempts, error, this.#removals.signal)
+    await this.#init.pause(waiting, error, this.#removals.signal)
     return undefined
   }
 
@@ -255,12 +270,12 @@ export class Delivery {
     } catch (error) {
       const isTemporary = !(error instanceof CallError) || isRetryable(error.code) || error.code === 'DeadlineExceeded'
       if (isTemporary && !this.#isTooOld(first)) {
-        await this.#init.pause(++first.attempts, error, this.#removals.signal)
+        await this.#init.pause({ attempts: ++first.attempts }, error, this.#removals.signal)
         return false
       }
     }
     // Pause, to avoid a tight loop if a receiver keeps parking and releasing the same call.
-    await this.#init.pause(1)
+    await this.#init.pause({ attempts: 1 })
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
     this.#passed = 0
@@ -272,7 +287,7 @@ export class Delivery {
     const [first] = this.#parked
     if (first === undefined || this.#isPollDue || this.#stopped) return
     this.#isPollDue = true
-    await this.#init.pause(++first.attempts)
+    await this.#init.pause({ attempts: ++first.attempts })
     this.#isPollDue = false
     this.pump()
   }
@@ -318,4 +333,23 @@ export class Delivery {
     const code = error instanceof CallError ? error.code : undefined
     this.#init.log.warn({ peer, class: className, version, method, attempts, code }, message)
   }
+}
+
+function noteError(waiting: Waiting, { code, detail }: CallError): void {
+  const isFromAuthor = code === 'Disallowed' || code === 'Failed'
+  waiting.lastError = code
+  waiting.reason = ((isFromAuthor ? detail.reason : undefined) ?? detail.message).slice(0, reasonCharactersMax)
+  if (code === 'Disallowed') waiting.wasDisallowed = true
+}
+
+/** Notes whether a refused call may have run, and returns the cause of its dead letter. */
+function noteRefusal(waiting: Waiting, error: unknown): DeadLetterCause {
+  if (!(error instanceof CallError)) return 'error'
+  const { isStored, executed, http } = error.detail
+  // A program reports an exception as `Failed` with a status from 500, and may have changed its data before.
+  const isException = (http?.status ?? 0) >= 500
+  // A stored error covers all attempts (§12).
+  if (isStored === true) waiting.maybeRan = executed === 'unknown'
+  waiting.maybeRan ||= isException
+  return error.code === 'Failed' && !isException ? 'declined' : 'error'
 }

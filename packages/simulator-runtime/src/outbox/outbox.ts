@@ -2,9 +2,11 @@ import { backoffMs, CallError, defined } from '@instar/core'
 import type { Deadlines } from '../deadlines.js'
 import { busy } from '../code/failures.js'
 import type { Permit } from '../sessions/sessions.js'
-import type { HostRuntimeInit, HostRuntimeLimits, OutboxStats } from '../host-types.js'
+import type { HostRuntimeInit, HostRuntimeLimits, OutboxStats, StalledCall } from '../host-types.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries, partsOf } from '../state/merged-entries.js'
+import { DeadLetterQueue } from './dead-letter-queue.js'
+import { toStoredLetter, toUnreadableLetter } from './dead-letter.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
 import { OwnCalls, type OwnCallsInit } from './own-calls.js'
 import {
@@ -18,7 +20,16 @@ import {
   type Waiting
 } from './queued-call.js'
 import { outboxStopped } from './removals.js'
-import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
+import {
+  decodeSend,
+  encodeSend,
+  orderOf,
+  outboxSpace,
+  sendKey,
+  unnumbered,
+  type Send,
+  type StoredSend
+} from './send.js'
 
 export interface OutboxInit
   extends OwnCallsInit, Pick<HostRuntimeInit, 'outgoing' | 'now' | 'random' | 'log' | 'onCallEnded'> {
@@ -32,14 +43,32 @@ const receiversMax = 1000
 /** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
 const promptReceiversMax = 100
 
+/** Like {@link promptReceiversMax}, for the shorter pause of a disallowed call. Each attempt costs two synced writes. */
+const promptDisallowedMax = 10
+
+/** The statistics name the stalled calls of at most this many receivers. */
+const stalledShownMax = 5
+
+/** The counter of the statistics for each ending. */
+const counters = {
+  delivered: 'delivered',
+  error: 'refused',
+  declined: 'refused',
+  expired: 'givenUp',
+  unknownOutcome: 'givenUp',
+  unreadable: 'givenUp',
+  removed: 'givenUp'
+} as const
+
 /** The status warns the operator once this share of the outbox's room is taken. */
 const almostFullShare = 0.9
 
 /**
  * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link Delivery}
- * for each receiver sends the calls, and retries each call until it gets a final answer.
+ * for each receiver sends the calls, and retries each call until it gets a final answer. An undelivered call becomes a dead letter.
  */
 export class Outbox implements OutboxControl {
+  readonly deadLetters: DeadLetterQueue
   readonly #init: OutboxInit
   readonly #receivers = new Map<string, Delivery>()
   readonly #stopping = new AbortController()
@@ -54,13 +83,14 @@ export class Outbox implements OutboxControl {
   private constructor(init: OutboxInit) {
     this.#init = init
     this.#ownCalls = new OwnCalls(init)
+    this.deadLetters = new DeadLetterQueue({ ...init, requeue: (...call) => this.#requeue(...call) })
     this.#deliveryInit = {
       ...init,
       startedAt: init.now(),
       signal: this.#stopping.signal,
       store: waiting => this.#store(waiting),
       remove: (waiting, ending) => this.#remove(waiting, ending),
-      pause: (attempts, error, cut) => this.#pause(attempts, error, cut),
+      pause: (call, error, cut) => this.#pause(call, error, cut),
       isHalfFull: calls => this.#usedShare(calls) >= 0.5,
       isAlmostFull: calls => this.#usedShare(calls) >= almostFullShare,
       isUndone: version => version > init.meta().current && init.meta().futureBundles?.[version] === undefined,
@@ -70,9 +100,12 @@ export class Outbox implements OutboxControl {
 
   static async read(init: OutboxInit): Promise<Outbox> {
     const outbox = new Outbox(init)
+    const lastLetterOrder = await outbox.deadLetters.load()
+    const layer = new Layer()
     for await (const part of partsOf(storedEntries(init.store.db, outboxSpace, { reverse: false, limit: -1 })))
-      for (const [key, value] of part) outbox.#found(key, value)
-    outbox.#nextOrder = Math.max(outbox.#nextOrder, (await outbox.#ownCalls.lastOrder()) + 1)
+      for (const [key, value] of part) outbox.#found(key, value, layer)
+    if (!(await init.store.tryCommit(layer))) outbox.stop()
+    outbox.#nextOrder = Math.max(outbox.#nextOrder, (await outbox.#ownCalls.lastOrder()) + 1, lastLetterOrder + 1)
     return outbox
   }
 
@@ -84,7 +117,12 @@ export class Outbox implements OutboxControl {
       if (first?.wasTried === true && first.lastError === 'MethodBanned') bannedBy ??= peer
     }
     const isAlmostFull = this.#usedShare(most) >= almostFullShare
-    return { waiting: this.#waiting, ...this.#counts, ...(isAlmostFull && { fullest }), ...defined({ bannedBy }) }
+    return {
+      waiting: this.#waiting,
+      ...this.#counts,
+      ...(isAlmostFull && { fullest }),
+      ...defined({ bannedBy, stalled: this.#stalledCalls() })
+    }
   }
 
   list({ countMax, peer }: QueuedCallQuery): readonly QueuedCall[] {
@@ -136,13 +174,9 @@ export class Outbox implements OutboxControl {
   /** Adds a command's calls to its batch. When the batch is written, pass the result to `committed`. */
   add(sends: readonly Send[], layer: Layer): readonly Waiting[] {
     return sends.map(send => {
-      const stored = { ...send, ...unnumbered, at: this.#init.now() }
-      const value = encodeSend(stored)
-      const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
+      const waiting = this.#append(send, layer)
       waiting.countsForHealth = true
-      layer.entries.set(waiting.key, value)
       this.#ownCalls.queued(waiting, layer)
-      this.#enqueue(waiting)
       return waiting
     })
   }
@@ -162,18 +196,50 @@ export class Outbox implements OutboxControl {
     return own?.send.session === session && own.send.seq === seq ? this.#ownCalls.ran(own, queued, layer) : queued
   }
 
+  #append(send: Send, layer: Layer): Waiting {
+    const stored = { ...send, ...unnumbered, at: this.#init.now() }
+    const value = encodeSend(stored)
+    const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
+    layer.entries.set(waiting.key, value)
+    this.#enqueue(waiting)
+    return waiting
+  }
+
+  /** Queues a dead letter again. Retries fill only half of the outbox, so that commands do not get `Busy`. */
+  #requeue(send: StoredSend, id: string, layer: Layer): (() => void) | undefined {
+    if (this.#deliveryInit.isHalfFull(this.#receivers.get(send.peer)?.size ?? 0)) return undefined
+    const waiting = this.#append(send, layer)
+    this.#ownCalls.retried(waiting, id, layer)
+    return () => this.committed([waiting])
+  }
+
+  #stalledCalls(): StalledCall[] | undefined {
+    const oldest = [...this.#receivers.values()]
+      .flatMap(({ stalled, size }) => (stalled === undefined ? [] : { stalled, size }))
+      .sort((a, b) => a.stalled.send.at - b.stalled.send.at)
+      .slice(0, stalledShownMax)
+    if (oldest.length === 0) return undefined
+    return oldest.map(({ stalled, size }) => {
+      const { send, lastError = '', reason = '' } = stalled
+      const { peer, method, at: queuedMs } = send
+      return { id: idOf(stalled), peer, method, queuedMs, lastError, reason, waiting: size }
+    })
+  }
+
   /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
   #usedShare(toPeer: number): number {
     const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
     return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax)
   }
 
-  #found(key: ByteKey, value: Buffer): void {
+  #found(key: ByteKey, value: Buffer, layer: Layer): void {
     this.#nextOrder = orderOf(key) + 1
     const send = decodeSend(value)
     if (send === undefined) {
       this.#counts.givenUp++
       this.#init.log.warn({ key }, 'a call in the outbox cannot be read and is not sent')
+      layer.entries.set(key, null)
+      this.deadLetters.add(toUnreadableLetter(key, value.byteLength, this.#init.now()), value, layer)
       return
     }
     this.#enqueue(createWaiting(key, send, value.byteLength, true))
@@ -207,19 +273,30 @@ export class Outbox implements OutboxControl {
   async #remove(waiting: Waiting, ending: Ending): Promise<void> {
     this.#waiting--
     this.#bytes -= waiting.bytes
-    this.#counts[ending === 'cleared' ? 'givenUp' : ending]++
+    this.#counts[counters[ending]]++
     const layer = new Layer()
     layer.entries.set(waiting.key, null)
+    if (ending !== 'delivered') {
+      this.deadLetters.add(toStoredLetter(waiting, ending), encodeSend(waiting.send), layer)
+      this.#ownCalls.givenUp(waiting, layer)
+    }
     this.#ownCalls.removed(waiting, layer)
-    // The operator may make up for a cleared call by hand, so a power loss must not bring the call back.
+    // The operator may make up for a removed call by hand, so a power loss must not bring the call back.
     const { store } = this.#init
-    if (!(await (ending === 'cleared' ? store.tryCommitDurably(layer) : store.tryCommit(layer)))) this.stop()
+    if (!(await (ending === 'removed' ? store.tryCommitDurably(layer) : store.tryCommit(layer)))) this.stop()
   }
 
-  async #pause(attempts: number, error: unknown, cut?: AbortSignal): Promise<void> {
-    const { outboxRetryMsMin, outboxRetryMsMax } = this.#init.limits
+  async #pause(
+    { attempts, wasDisallowed }: Pick<Waiting, 'attempts' | 'wasDisallowed'>,
+    error: unknown,
+    cut?: AbortSignal
+  ): Promise<void> {
+    const { outboxRetryMsMin, outboxRetryMsMax, outboxDisallowedRetryMsMax } = this.#init.limits
     const askedMs = error instanceof CallError ? (error.detail.retryAfterMs ?? 0) : 0
-    const longestMs = outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax)
+    const longestMs = Math.min(
+      outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax),
+      wasDisallowed ? outboxDisallowedRetryMsMax * Math.max(1, this.#busyReceivers / promptDisallowedMax) : Infinity
+    )
     const ownMs = backoffMs({ retryMinMs: outboxRetryMsMin, retryMaxMs: longestMs }, attempts)
     const waitMs = Math.min(Math.max(ownMs, askedMs), longestMs) * (0.75 + 0.25 * this.#init.random())
     await new Promise<void>(resolve => {

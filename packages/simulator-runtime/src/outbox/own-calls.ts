@@ -5,7 +5,8 @@ import { storedEntries } from '../state/merged-entries.js'
 import type { Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
 import { encodeSend, hashOfSend, orderOf, outboxSpace, unnumbered, withoutSent, type Send } from './send.js'
-import type { Waiting } from './queued-call.js'
+import { letterKeys } from './dead-letter.js'
+import { idOf, type Waiting } from './queued-call.js'
 
 export interface OwnCallsInit {
   /** The id of this peer. */
@@ -44,6 +45,21 @@ export class OwnCalls {
     // The restored call needs a new number, because its session still knows the undone run.
     layer.entries.set(undoKey, encodeSend({ ...waiting.send, ...unnumbered, sent }))
     return sends
+  }
+
+  /** If a rollback would delete or restore the call, makes it delete the call's dead letter. Call this before `removed`. */
+  givenUp(waiting: Waiting, layer: Layer): void {
+    const undoKey = this.#undoKeyOf(waiting)
+    if (undoKey === undefined || this.#init.store.read(undoKey) === undefined) return
+    for (const key of Object.values(letterKeys(idOf(waiting))))
+      layer.entries.set(`${this.#undoPrefix()}${key}`, deleteMark)
+  }
+
+  /** If a rollback would have deleted the dead letter with this id, makes it delete the call that takes the letter's place. */
+  retried(waiting: Waiting, id: string, layer: Layer): void {
+    const prefix = this.#undoPrefix()
+    if (prefix !== undefined && this.#init.store.read(prefix + letterKeys(id).about) !== undefined)
+      this.queued(waiting, layer)
   }
 
   removed(waiting: Waiting, layer: Layer): void {

@@ -25,6 +25,10 @@ export interface Waiting {
   countsForHealth?: boolean
   /** The error code of the last attempt. */
   lastError?: string
+  /** The start of the last error's text. */
+  reason?: string
+  /** True once the receiver has answered `Disallowed`. */
+  wasDisallowed?: true
 }
 
 /** Returns a call that this process has not tried yet. If the call has a number, an earlier process may have sent it. */
@@ -78,7 +82,7 @@ export interface OutboxControl {
   /** Returns the oldest calls, optionally only those to one receiver. */
   list(query: QueuedCallQuery): readonly QueuedCall[]
   /**
-   * Removes calls for good, and returns them. First waits for attempts that are under way, each of which takes at most `outboxAttemptMs`.
+   * Moves calls to the dead-letter queue, and returns them. First waits for attempts that are under way, each of which takes at most `outboxAttemptMs`.
    * If such an attempt delivers its call, the call is not returned.
    *
    * @throws InstarError Stopped if the host stops meanwhile. Some of the calls may be removed already.
@@ -87,13 +91,13 @@ export interface OutboxControl {
 }
 
 /** The key alone is no id, because a new host process reuses the keys of delivered calls. */
-export function idOf({ key, send }: Waiting): string {
+export function idOf({ key, send }: { readonly key: ByteKey; readonly send: Pick<StoredSend, 'at'> }): string {
   return createHash('sha256').update(`${key} ${send.at}`).digest('hex').slice(0, 12)
 }
 
 export function toQueuedCall(waiting: Waiting): QueuedCall {
   const { send, attempts, lastError, maybeRan, isUnderWay = false } = waiting
-  const mayHaveRun = maybeRan || isUnderWay
+  const mayHaveRun = maybeRan || isUnderWay || send.mayHaveRun === true
   const { peer, className, version, method, at: queuedMs } = send
   return {
     id: idOf(waiting),

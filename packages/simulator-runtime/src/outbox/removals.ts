@@ -42,5 +42,5 @@ export class Removals {
 }
 
 export function outboxStopped(): InstarError {
-  return new InstarError('Stopped', 'The host has stopped before it removed all calls: try again.')
+  return new InstarError('Stopped', 'The host has stopped before it stored all changes: try again.')
 }

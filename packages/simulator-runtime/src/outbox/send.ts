@@ -27,6 +27,8 @@ export interface StoredSend extends Send {
    * and a rollback has restored it.
    */
   readonly sent?: readonly string[] | undefined
+  /** True if the call may have run under an earlier number: before an operator retried it, or after a backup that is now restored. */
+  readonly mayHaveRun?: boolean
 }
 
 /** The session and sequence number of a call that has certainly not run. */
@@ -69,22 +71,22 @@ export function withoutSent(queued: readonly Send[], sent: readonly string[] = [
 export function encodeSend(send: StoredSend): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
-  return Buffer.from(encodeValue(record))
+  return Buffer.from(encodeValue(send.mayHaveRun === true ? [...record, true] : record))
 }
 
 /** Returns `undefined` for a record that this release cannot read. */
 export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
   const record = decodeFields(bytes)
   if (record[0] !== format) return undefined
-  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent] = record
+  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent, mayHaveRun] = record
   const isWhole =
     [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
     [seq, at, version, hops].every(each => typeof each === 'number') &&
     args instanceof Uint8Array &&
     (sent === undefined || (Array.isArray(sent) && sent.every(each => typeof each === 'string')))
-  return isWhole
-    ? ({ session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend)
-    : undefined
+  if (!isWhole) return undefined
+  const send = { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend
+  return mayHaveRun === true ? { ...send, mayHaveRun } : send
 }
 
 const mark = Buffer.alloc(0)

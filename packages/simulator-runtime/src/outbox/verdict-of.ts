@@ -25,7 +25,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
   // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
-  // then drop the call if the receiver had evicted the session.
+  // then give the call up if the receiver had evicted the session.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
   if (isRetryable(thrown.code) || isDisallowedForNow) return later
   const final = thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
@@ -74,6 +74,7 @@ export function isHeldByReceiver(
   if (!(thrown instanceof CallError)) return false
   if (thrown.code === 'NotAdmitted') return true
   if (thrown.code === 'NotYet') return !isInTheWay
+  if (thrown.code === 'Disallowed' && isInTheWay) return false
   return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }
 

@@ -7,3 +7,4 @@ export {
 } from './test-object.js'
 export { createTestNetwork, type NodeCall, type TestNetwork, type TestNetworkInit } from './test-network.js'
 export type { TestNodeInit } from './test-node.js'
+export type { DeadLetter, DeadLetterCause } from '../outbox/dead-letter.js'

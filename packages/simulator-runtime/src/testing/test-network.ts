@@ -12,6 +12,7 @@ import pLimit from 'p-limit'
 import { committedMethod, decodeValue, openSessionMethod } from '../codec/index.js'
 import type { Contract, MethodKind, StubOf } from '../contract/contract.js'
 import type { OutgoingCall } from '../host-types.js'
+import type { DeadLetter } from '../outbox/dead-letter.js'
 import { TestNode, type TestNodeInit } from './test-node.js'
 import type { TestObject } from './test-object.js'
 import { VirtualClock } from './virtual-clock.js'
@@ -100,6 +101,14 @@ export class TestNetwork {
       node => node.object.host.outbox()?.list({ countMax: Infinity }) ?? []
     )
     return queued.filter(({ peer }) => this.#nodes.has(peer)).length
+  }
+
+  /** Returns the calls of `ctx.after` that a node has given up. */
+  deadLetters(name: string): readonly DeadLetter[] {
+    const queue = this.#node(name).object.host.deadLetters()
+    if (queue === undefined)
+      throw new TypeError(`The node ${name} is down. Restart it before you read its dead letters.`)
+    return queue.list({ countMax: Infinity })
   }
 
   /** Returns the methods of one version at one node. Each call runs the network until its answer. */

@@ -68,6 +68,7 @@ it('removing a call that keeps failing lets the later calls through', async () =
   await settled()
   expect(await deposits()).toEqual([1, 2, 3])
   expect(sender.host.stats().outbox).toEqual({ waiting: 0, delivered: 3, refused: 0, givenUp: 1 })
+  expect(sender.host.deadLetters()?.list({ countMax: 9 })).toMatchObject([{ cause: 'removed', mayHaveRun: true }])
 })
 
 it('a call that the receiver has never started is not suspected of causing a ban', async () => {

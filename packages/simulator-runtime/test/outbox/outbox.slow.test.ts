@@ -42,6 +42,9 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
+  // Each way to give a call up must leave a dead letter.
+  const { refused, givenUp } = stats()
+  expect.soft(sender.host.deadLetters()?.list({ countMax: Infinity }).length).toBeGreaterThanOrEqual(refused + givenUp)
   await sender.close()
   await receiver.close()
   await rm(directory, { recursive: true })
@@ -535,6 +538,21 @@ describe('a call in the outbox', () => {
     expect(await deposits()).toEqual(expected)
   })
 
+  it('expires if it is disallowed, its sender has rolled its version back, and another call waits', async () => {
+    await sender.upgrade()
+    post.before = ({ version }) => {
+      if (version === 2) throw new CallError('Disallowed', { message: 'not before the upgrade', retryAfterMs: 1 })
+    }
+    await receiver.introduce(2)
+    await sender.at(2, bank2).pay('other', [1])
+    await sender.rollBack(1).then(() => sender.withdraw(2))
+    await pay(2)
+    post.onTheWay = () => void (wallMs += 6 * 3_600_000)
+    await settled()
+    expect(await deposits()).toEqual([2])
+    expect(wallMs).toBeLessThan(5 * 86_400_000)
+  })
+
   it('expires despite a ban if it may have caused that ban itself', async () => {
     post.before = () => {
       if (post.sent.length >= 20) return
@@ -612,7 +630,7 @@ describe('a call that fails in code that its receiver has not committed', () => 
     expect(await deposits()).toEqual([2, 4, 1, 3, 6])
   })
 
-  it('is dropped if it fails in committed code too', async () => {
+  it('is given up if it fails in committed code too', async () => {
     await pay(13, 2)
     await until(() => stats().delivered === 1)
     post.isCommitted = true
@@ -621,7 +639,7 @@ describe('a call that fails in code that its receiver has not committed', () => 
   })
 
   it.each([
-    ['most calls succeed, is dropped', [1, 2, 4], { waiting: 5, refused: 3 }],
+    ['most calls succeed, is given up', [1, 2, 4], { waiting: 5, refused: 3 }],
     ['all calls fail, is kept', [1], { waiting: 8, refused: 0 }]
   ])('and finds the outbox half full while %s', async (_, amounts, expected) => {
     await sender.close()
