@@ -122,6 +122,7 @@ const rows: readonly Row[] = [
   { line: 'peer policy highest-version 7', effect: shows('peer policy', /v7/) },
   { line: 'peer backup peer.tar.gz', effect: writes('peer.tar.gz'), refuses: [timeout] },
   { line: 'service timers --remove none', code: 1, effect: prints(/Removed 0/), refuses: ['--limit 1'] },
+  { line: 'service dead-letters --drop none', code: 1, effect: prints(/Dropped 0/), refuses: ['--limit 1'] },
   { line: 'service outbox --remove none', code: 1, effect: prints(/Removed nothing/), refuses: ['--limit 1'] },
   { line: 'service token create shop --expires 1h', kind: 'order', effect: shows('service token list', /shop/) },
   { line: 'service token list', effect: prints(/shop/) },

@@ -178,6 +178,21 @@ export async function startFakePeer(
     clearTimers: async () => 0,
     queuedCalls: async () => [],
     clearQueuedCalls: async () => [],
+    deadLetters: async () => [],
+    retryDeadLetters: async (_target, evenIfRun) => {
+      const call = {
+        id: 'a1',
+        peer: other,
+        className: 'Set',
+        version: 1,
+        method: 'insert',
+        queued: new Date(0).toISOString()
+      }
+      return evenIfRun
+        ? { retried: [{ ...call, cause: 'unknownOutcome', mayHaveRun: true }], skipped: [] }
+        : { retried: [], skipped: [{ id: call.id, why: 'mayHaveRun' }] }
+    },
+    dropDeadLetters: async () => [],
     async changePolicy(change) {
       fake.asked.push(`policy ${JSON.stringify(change)}`)
       return fake.policy()

@@ -302,3 +302,18 @@ describe('starting a peer', () => {
     })
   })
 })
+
+describe('service dead-letters', () => {
+  it.each([
+    ['--retry --all', 1, 'Skipped 1 call that may have run already'],
+    ['--retry a1 --even-if-run', 0, '1 call may have run already, and can now run twice'],
+    ['--drop b2', 1, 'No dead letter has the id b2'],
+    ['--drop', 2, 'Give either the ids of calls, --to or --all'],
+    ['--drop a1 --all', 2, 'Give either the ids of calls, --to or --all'],
+    ['a1', 2, 'add --retry or --drop']
+  ])('with %s exits with %i, and says "%s"', async (words, expected, text) => {
+    const { code, out, err } = await instar(folder, 'service', 'dead-letters', ...words.split(' '))
+    expect(out + err).toContain(text)
+    expect(code).toBe(expected)
+  })
+})

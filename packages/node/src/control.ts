@@ -27,7 +27,13 @@ export type { RehearsalReport } from './engine/state-rehearsals.js'
 export type { PeerControl } from './operator/control/peer-control.js'
 export { isTimeZone } from './operator/schema/policy-schema.js'
 export type { PolicyRule, ShownRule } from './operator/settings/shown-policy.js'
-export type { QueuedCallTarget, ShownQueuedCall } from './operator/schema/outbox.js'
+export type {
+  DeadLettersRetried,
+  DeadLetterTarget,
+  QueuedCallTarget,
+  ShownDeadLetter,
+  ShownQueuedCall
+} from './operator/schema/outbox.js'
 export type { PolicyChange } from './operator/schema/policy.js'
 export {
   configCharactersMax,

@@ -8,9 +8,10 @@ import type { PeerOptions } from '../options/global.js'
 import { parseCount, parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
+import { addDeadLetters } from './dead-letters.js'
 
 export function addServiceCommands(service: Command): void {
-  for (const add of [addTimers, addOutbox]) add(service)
+  for (const add of [addTimers, addOutbox, addDeadLetters]) add(service)
 }
 
 interface ListOptions extends PeerOptions {
@@ -68,7 +69,7 @@ function addOutbox(service: Command): void {
     .argument('[ids...]', 'with --remove: the ids of calls')
     .summary('list or remove the calls that wait to be sent to other peers')
     .description(
-      'Lists the calls that the object has queued with ctx.after, oldest first. Each receiver gets its calls in this order, so a call that keeps failing holds up the later calls to its receiver. Remove a call if it keeps crashing its receiver, or if the receiver will never return. The command that queued the call is not undone, and you cannot undo the removal. If the peer is just sending the call, the removal waits up to 30 seconds for the result.'
+      'Lists the calls that the object has queued with ctx.after, oldest first. Each receiver gets its calls in this order, so a call that keeps failing holds up the later calls to its receiver. Remove a call if it keeps crashing its receiver, or if the receiver will never return. The command that queued the call is not undone. A removed call becomes a dead letter: see instar service dead-letters. If the peer is just sending the call, the removal waits up to 30 seconds for the result.'
     )
     .option('--to <peer>', 'only the calls to this receiver')
     .option('--limit <count>', 'list at most this many calls', parseCount, 100)

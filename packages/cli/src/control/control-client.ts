@@ -45,6 +45,9 @@ import {
   type PolicyChange,
   type ShownRule,
   type QueuedCallTarget,
+  type DeadLettersRetried,
+  type DeadLetterTarget,
+  type ShownDeadLetter,
   type ShownQueuedCall,
   type ShownTimer,
   type Submission,
@@ -122,6 +125,12 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ calls: ShownQueuedCall[] }>('GET', `/v1/outbox?${toQuery({ limit, peer })}`)).calls,
     clearQueuedCalls: async (target: QueuedCallTarget): Promise<readonly ShownQueuedCall[]> =>
       (await ask<{ calls: ShownQueuedCall[] }>('POST', '/v1/clear-outbox', target)).calls,
+    deadLetters: async (limit: number, peer?: string): Promise<readonly ShownDeadLetter[]> =>
+      (await ask<{ letters: ShownDeadLetter[] }>('GET', `/v1/dead-letters?${toQuery({ limit, peer })}`)).letters,
+    retryDeadLetters: (target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLettersRetried> =>
+      ask('POST', '/v1/retry-dead-letters', { target, evenIfRun }),
+    dropDeadLetters: async (target: DeadLetterTarget): Promise<readonly ShownDeadLetter[]> =>
+      (await ask<{ letters: ShownDeadLetter[] }>('POST', '/v1/drop-dead-letters', target)).letters,
     copyForBackup: (): Promise<PeerCopy> => ask('POST', '/v1/backups'),
     collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageReport> => ask('POST', '/v1/gc', options),
     /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */

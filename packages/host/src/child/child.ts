@@ -29,6 +29,7 @@ import {
   dataDescriptor,
   hostChannelLimits,
   type HostRequests,
+  type HostMeasures,
   type LoadRequest,
   type StageReport
 } from '../protocol/host-protocol.js'
@@ -172,6 +173,24 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   return session === undefined || loaded?.dieAfterCommand === undefined
     ? answered
     : dieAfter(loaded.dieAfterCommand, answered)
+}
+
+function measure(): HostMeasures {
+  const [outbox, timers] = [runtime?.stats().outbox, runtime?.timers()]
+  return {
+    memory: { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed },
+    ...defined({
+      outbox: outbox && { ...outbox, ...defined({ stalled: outbox.stalled?.map(redactReason) }) },
+      deadLetters: runtime?.deadLetters()?.stats,
+      timers: timers?.count,
+      failingTimers: timers?.failing
+    })
+  }
+}
+
+/** A receiver's error can quote an argument, and so a configuration value of this peer. */
+function redactReason<Call extends { readonly reason?: string }>(call: Call): Call {
+  return { ...call, ...defined({ reason: redact?.(call.reason) }) }
 }
 
 /**
@@ -339,11 +358,13 @@ process.on(
       clearTimers: selection => served(runtime?.timers()).clear(selection),
       listOutbox: query => served(runtime?.outbox()).list(query),
       clearOutbox: selection => served(runtime?.outbox()).clear(selection),
-      stats: () => {
-        const outbox = runtime?.stats().outbox
-        const memory = { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed }
-        return { memory, ...defined({ outbox, timers: runtime?.timers()?.count }) }
+      listDeadLetters: query => served(runtime?.deadLetters()).list(query).map(redactReason),
+      retryDeadLetters: async request => {
+        const { retried, skipped } = await served(runtime?.deadLetters()).retry(request)
+        return { retried: retried.map(redactReason), skipped }
       },
+      dropDeadLetters: async target => (await served(runtime?.deadLetters()).drop(target)).map(redactReason),
+      stats: measure,
       exit: async () => {
         await runtime?.close()
         await released.catch(() => undefined)

@@ -5,12 +5,17 @@ import type {
   BuildProgress,
   CopiedState,
   CopyProgress,
+  DeadLetter,
+  DeadLetterRetry,
+  DeadLetterSelection,
+  DeadLetterStats,
   DueTimers,
   FacadeDescription,
   OutboxStats,
   QueuedCall,
   QueuedCallQuery,
   QueuedCallSelection,
+  RetriedLetters,
   RehearsalRun,
   ReplayedEntries,
   SampleLimits,
@@ -74,6 +79,9 @@ export interface HostRequests {
   clearTimers: Request<TimerSelection, number>
   listOutbox: Request<QueuedCallQuery, readonly QueuedCall[]>
   clearOutbox: Request<QueuedCallSelection, readonly QueuedCall[]>
+  listDeadLetters: Request<QueuedCallQuery, readonly DeadLetter[]>
+  retryDeadLetters: Request<DeadLetterRetry, RetriedLetters>
+  dropDeadLetters: Request<DeadLetterSelection, readonly DeadLetter[]>
   stats: Request<void, HostMeasures>
   exit: Request<void, void>
 }
@@ -132,8 +140,10 @@ export interface HostMeasures {
   readonly memory: HostMemory
   /** Statistics on the service's queued outgoing calls. Absent if the state is not open. */
   readonly outbox?: OutboxStats
+  readonly deadLetters?: DeadLetterStats
   /** The number of the object's timers. Absent if the state is not open. */
   readonly timers?: number
+  readonly failingTimers?: readonly TimerInfo[]
 }
 
 /** The memory of a host process, in bytes. */

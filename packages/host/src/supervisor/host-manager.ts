@@ -242,6 +242,11 @@ export class HostManager {
     return this.#runningHost().outbox
   }
 
+  /** Returns the dead-letter queue of the object. @throws InstarError Stopped if no host is running */
+  deadLetters(): HostProcess['deadLetters'] {
+    return this.#runningHost().deadLetters
+  }
+
   #runningHost(): HostProcess {
     if (this.#serving === undefined)
       throw new InstarError('Stopped', 'No host is running at this peer: see `instar status`.')

@@ -4,6 +4,8 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
   BuildProgress,
   CopiedState,
+  DeadLetterRetry,
+  DeadLetterSelection,
   FacadeDescription,
   QueuedCallQuery,
   QueuedCallSelection,
@@ -46,7 +48,7 @@ export class HostProcess {
   readonly building = new Map<number, BuildProgress>()
   readonly exited: Promise<HostProcessExit>
   /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
-  readonly timers: Omit<TimerControl, 'count'> = {
+  readonly timers: Omit<TimerControl, 'count' | 'failing'> = {
     // These requests have no timeout, because they wait for earlier commands, which have their own deadlines.
     takeDue: (...asked) => this.#control.ask('takeDueTimers', asked, { task: 'find due timers', timeoutMs: anyMs }),
     list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
@@ -58,6 +60,15 @@ export class HostProcess {
       this.#control.ask('listOutbox', query, { task: 'list its queued calls', timeoutMs: anyMs }),
     clear: (selection: QueuedCallSelection) =>
       this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })
+  }
+  /** The calls that the outbox has given up. All methods can throw InstarError Stopped or HostFailed. */
+  readonly deadLetters = {
+    list: (query: QueuedCallQuery) =>
+      this.#control.ask('listDeadLetters', query, { task: 'list its dead letters', timeoutMs: anyMs }),
+    retry: (request: DeadLetterRetry) =>
+      this.#control.ask('retryDeadLetters', request, { task: 'retry dead letters', timeoutMs: anyMs }),
+    drop: (target: DeadLetterSelection) =>
+      this.#control.ask('dropDeadLetters', target, { task: 'drop dead letters', timeoutMs: anyMs })
   }
   readonly #init: HostProcessInit
   readonly #name: string

@@ -28,7 +28,7 @@ import { pageOfPeers, shownNames, withNames } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
 import type { Exceptions } from '../status/exceptions.js'
-import { toShownQueuedCall } from '../status/outbox-status.js'
+import { toShownCall } from '../status/outbox-status.js'
 import { toShownTimer } from '../status/timer-status.js'
 import { BundleUpload } from './bundle-upload.js'
 import { announcementsToCarry, submitAnnouncements } from './carried-announcements.js'
@@ -56,7 +56,13 @@ import { assertKnownToPrevious } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
-import type { QueuedCallTarget, ShownQueuedCall } from '../schema/outbox.js'
+import type {
+  DeadLettersRetried,
+  DeadLetterTarget,
+  QueuedCallTarget,
+  ShownDeadLetter,
+  ShownQueuedCall
+} from '../schema/outbox.js'
 import type { ShownTimer, TimerTarget } from '../schema/timers.js'
 import type { HistoryRecorder } from '../roll-out/history.js'
 import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
@@ -70,7 +76,7 @@ import { assertStillAwaited } from '../status/approval-shown.js'
 export interface PeerControllerInit extends ConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
-  readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox'>
+  readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox' | 'deadLetters'>
   readonly failed: { readonly output?: ProgramOutput }
   readonly reporter: StatusReporter
   readonly history: HistoryRecorder
@@ -239,7 +245,7 @@ export class PeerController {
 
   /** Lists the oldest calls in the outbox, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
   async queuedCalls(countMax: number, peer?: string): Promise<ShownQueuedCall[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.outbox().list({ countMax, peer })).map(toShownQueuedCall)
+    return this.#needsNoHost() ? [] : (await this.#init.host.outbox().list({ countMax, peer })).map(toShownCall)
   }
 
   /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
@@ -247,7 +253,28 @@ export class PeerController {
     if (this.#needsNoHost()) return []
     const cleared = await this.#init.host.outbox().clear(target)
     this.#init.reporter.refreshHostStats()
-    return cleared.map(toShownQueuedCall)
+    return cleared.map(toShownCall)
+  }
+
+  /** Lists dead letters, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
+  async deadLetters(countMax: number, peer?: string): Promise<ShownDeadLetter[]> {
+    return this.#needsNoHost() ? [] : (await this.#init.host.deadLetters().list({ countMax, peer })).map(toShownCall)
+  }
+
+  /** Moves dead letters back to the outbox. @throws InstarError `Stopped` if no host is running */
+  async retryDeadLetters(target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLettersRetried> {
+    if (this.#needsNoHost()) return { retried: [], skipped: [] }
+    const { retried, skipped } = await this.#init.host.deadLetters().retry({ target, evenIfRun })
+    this.#init.reporter.refreshHostStats()
+    return { retried: retried.map(toShownCall), skipped: [...skipped] }
+  }
+
+  /** Deletes dead letters, and returns them. @throws InstarError `Stopped` if no host is running */
+  async dropDeadLetters(target: DeadLetterTarget): Promise<ShownDeadLetter[]> {
+    if (this.#needsNoHost()) return []
+    const dropped = await this.#init.host.deadLetters().drop(target)
+    this.#init.reporter.refreshHostStats()
+    return dropped.map(toShownCall)
   }
 
   /** Rolls back a version that is on trial, and holds it. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */

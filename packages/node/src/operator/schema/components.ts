@@ -1,7 +1,14 @@
 import type { z } from 'zod'
 import { controlEventSchema } from './events.js'
 import * as requests from './requests.js'
-import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
+import {
+  deadLetterListSchema,
+  deadLetterRetrySchema,
+  deadLettersRetriedSchema,
+  deadLetterTargetSchema,
+  queuedCallListSchema,
+  queuedCallTargetSchema
+} from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
 import { historySchema, overviewSchema, rollOutSchema } from './roll-out.js'
 import { configChangeSchema, configReportSchema, restartSchema } from './service-config.js'
@@ -31,6 +38,10 @@ export const components = {
   TimersCleared: timersClearedSchema,
   QueuedCallList: queuedCallListSchema,
   QueuedCallTarget: queuedCallTargetSchema,
+  DeadLetterList: deadLetterListSchema,
+  DeadLetterTarget: deadLetterTargetSchema,
+  DeadLetterRetry: deadLetterRetrySchema,
+  DeadLettersRetried: deadLettersRetriedSchema,
   Trial: requests.trialSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
   Rehearsal: requests.rehearsalSchema,

@@ -18,6 +18,35 @@ export const queuedCallTargetSchema = z.union([
   z.strictObject({ peer: z.string() })
 ])
 
+const deadLetterSchema = queuedCallSchema.omit({ attempts: true }).extend({
+  cause: z
+    .enum(['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'])
+    .describe('Why the outbox has given the call up. `declined` and `removed` are deliberate, and raise no problem.'),
+  reason: z.string().optional().describe("The start of the last error's text.")
+})
+
+export const deadLetterListSchema = z.object({ letters: z.array(deadLetterSchema) })
+export const deadLetterTargetSchema = z.union([
+  ...queuedCallTargetSchema.options,
+  z.strictObject({ all: z.literal(true) })
+])
+export const deadLetterRetrySchema = z.strictObject({
+  target: deadLetterTargetSchema,
+  evenIfRun: z.boolean().optional().describe('Also sends the calls that may have run. They can then run twice.')
+})
+export const deadLettersRetriedSchema = z.object({
+  retried: z.array(deadLetterSchema),
+  skipped: z
+    .array(z.object({ id: z.string(), why: z.enum(['deliberate', 'mayHaveRun', 'noRoom', 'unreadable']) }))
+    .describe('The selected dead letters that stay in the queue. A deliberate one is retried only by its id.')
+})
+
+/** A queued call that the outbox has given up. */
+export type ShownDeadLetter = z.infer<typeof deadLetterSchema>
+/** Selects dead letters by their ids, by their receiver, or all of them. */
+export type DeadLetterTarget = z.infer<typeof deadLetterTargetSchema>
+/** The dead letters that a retry has moved to the outbox, and those that it has skipped. */
+export type DeadLettersRetried = z.infer<typeof deadLettersRetriedSchema>
 /** A call that the object has queued with `ctx.after`, and that is not delivered yet. */
 export type ShownQueuedCall = z.infer<typeof queuedCallSchema>
 /** Selects queued calls by their ids, or all calls to one receiver. */

@@ -179,10 +179,31 @@ const hostStatusSchema = z.object({
       bannedBy: z
         .string()
         .optional()
-        .describe('A receiver whose first waiting call may have caused a ban of its method.')
+        .describe('A receiver whose first waiting call may have caused a ban of its method.'),
+      stalled: z
+        .array(
+          z.object({
+            id: z.string(),
+            peer: z.string(),
+            method: z.string(),
+            queuedMs: z.number(),
+            lastError: z.string(),
+            reason: z.string(),
+            waiting: count.describe('The calls that wait for this receiver.')
+          })
+        )
+        .optional()
+        .describe('The oldest calls that are disallowed or keep failing, one for each of up to five receivers.')
     })
     .optional()
     .describe('Calls to other peers that commands of the object have queued, since the start of the host.'),
+  deadLetters: z
+    .object({
+      undelivered: count.describe('Dead letters that need an operator.'),
+      deliberate: count.describe('Dead letters that a receiver has declined, or that the operator has removed.'),
+      discarded: count.describe('Undelivered calls that are lost, because the dead-letter queue was full.')
+    })
+    .optional(),
   timers: count.optional().describe('The number of timers that the object has set.'),
   crashLoop: z.string().optional().describe('Present while the running version keeps crashing: how often, and why.'),
   unready: z.string().optional().describe('Present while the running program fails its `ready` check: why.'),

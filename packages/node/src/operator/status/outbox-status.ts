@@ -1,8 +1,14 @@
-import type { OutboxStats, QueuedCall } from '@instar/simulator-runtime/host'
-import type { ShownQueuedCall } from '../schema/outbox.js'
+import { plural, shortPeer, toClause } from '@instar/core'
+import type { DeadLetterStats, OutboxStats, StalledCall } from '@instar/simulator-runtime/host'
 
-/** Converts a queued call to the form that `instar service outbox` shows. */
-export function toShownQueuedCall({ queuedMs, ...call }: QueuedCall): ShownQueuedCall {
+/** A receiver restarts or upgrades on an ordinary day. So a stalled call is only a warning until it has waited this long. */
+const stalledMsMax = 3_600_000
+
+/** Converts a queued call or a dead letter to the form that the control API returns. */
+export function toShownCall<Call extends { readonly queuedMs: number }>({
+  queuedMs,
+  ...call
+}: Call): Omit<Call, 'queuedMs'> & { queued: string } {
   return { ...call, queued: new Date(queuedMs).toISOString() }
 }
 
@@ -22,4 +28,36 @@ export function outboxProblems(outbox: OutboxStats | undefined): string[] {
     )
   }
   return problems
+}
+
+/** Describes the queued calls that are disallowed or keep failing. */
+export function describeStalledCalls(
+  outbox: OutboxStats | undefined,
+  nowMs: number
+): { readonly warnings: string[]; readonly problems: string[] } {
+  const { warnings = [], problems = [] } = Object.groupBy(outbox?.stalled ?? [], ({ queuedMs }) =>
+    nowMs - queuedMs < stalledMsMax ? 'warnings' : 'problems'
+  )
+  return { warnings: warnings.map(stalledWords), problems: problems.map(stalledWords) }
+}
+
+function stalledWords({ id, peer, method, lastError, reason, waiting }: StalledCall): string {
+  const next =
+    lastError === 'Disallowed'
+      ? 'Delivery continues when that peer upgrades, or ends its trial. `instar why` there shows what it waits for.'
+      : 'This peer keeps trying. Check that the receiver is running and has finished its upgrade.'
+  return `The outbox holds ${plural(waiting, 'call')} for peer ${shortPeer(peer)}, because a call of ${method} gets \`${lastError}\`: ${toClause(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`
+}
+
+/** Returns the problems of the dead-letter queue by their codes. Declined and removed calls raise none. */
+export function deadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
+  const { undelivered = 0, discarded = 0 } = stats ?? {}
+  return {
+    ...(undelivered > 0 && {
+      deadLetters: `The dead-letter queue has ${plural(undelivered, 'call')} that the outbox has given up. \`instar service dead-letters\` shows why. Remove the cause and add \`--retry --all\`, or delete the calls with \`--drop --all\`.`
+    }),
+    ...(discarded > 0 && {
+      discardedCalls: `This peer has lost ${plural(discarded, 'undelivered call')}, because the dead-letter queue was full. \`instar log\` names their receivers and methods. Retry the dead letters that you need. \`instar service dead-letters --drop --all\` then ends this problem.`
+    })
+  }
 }

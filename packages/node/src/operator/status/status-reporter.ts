@@ -31,13 +31,13 @@ import type { Performer } from '../../engine/perform.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { configProblem } from '../settings/config-control.js'
 import type { ConfigFile } from '../settings/config-file.js'
-import { timerProblems } from './timer-status.js'
+import { failingTimerProblems, timerProblems } from './timer-status.js'
 import { EventFeed } from './event-feed.js'
 import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
 import { withNames } from './known-peers.js'
 import type { MemberDetails } from './member-details.js'
-import { outboxProblems } from './outbox-status.js'
+import { deadLetterProblems, describeStalledCalls, outboxProblems } from './outbox-status.js'
 import { statusOf, type StatusSources } from './status.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
@@ -114,7 +114,9 @@ export class StatusReporter {
     const clock = init.clocks.difference()
     const isOwnOnly = init.credentials.mindsOnlyItself()
     const ownExpiries = expiries.filter(({ kind, name }) => kind === 'member' && name === overlay.peerId)
+    const stalled = describeStalledCalls(hostStats?.outbox, wallMs())
     const warnings = [
+      ...stalled.warnings,
       ...(config.mdns && init.credentials.isPrivate() ? ['The setting mdns has no effect in a private network.'] : []),
       ...sandboxWarnings(init.whyNoSandbox),
       ...upgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
@@ -138,6 +140,7 @@ export class StatusReporter {
       audit: init.audit.head(),
       host: {
         ...(isCurrent && defined({ pid: hostStats.pid, outbox: hostStats.outbox, timers: hostStats.timers })),
+        ...(isCurrent && defined({ deadLetters: hostStats.deadLetters })),
         ...(init.driver.serving && !host.serving && hostStats?.pid === undefined && { isIdle: true }),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
@@ -162,8 +165,11 @@ export class StatusReporter {
           memberCalls: init.memberCalls.problem,
           notify: init.notifier?.problem,
           outbox: outboxProblems(hostStats?.outbox),
+          stalledCalls: stalled.problems,
+          ...deadLetterProblems(hostStats?.deadLetters),
           unsigned: isOwnOnly ? [] : unsignedProblems(trust.state(), engine.state),
           timers: timerProblems(engine),
+          failingTimers: failingTimerProblems(hostStats?.failingTimers),
           oldConfig: configProblem(engine.state),
           admission: admissionProblems(admission, engine.state, readNow()),
           installation

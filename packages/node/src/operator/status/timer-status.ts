@@ -1,6 +1,6 @@
 import { defined } from '@instar/core'
 import { routeOf } from '@instar/gateway'
-import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
+import { anyRevision, membersTimerName, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { ShownTimer } from '../schema/timers.js'
 import type { Engine } from '../../engine/engine.js'
 
@@ -28,4 +28,13 @@ export function timerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[
       version =>
         `The timers of version ${version} cannot run while this peer does not serve that version. \`instar service timers\` shows them, and \`instar service timers --remove --at-version ${version}\` removes them.`
     )
+}
+
+/** Returns a problem for each method whose timers keep failing. It omits the names of timers, which often hold a user's data. */
+export function failingTimerProblems(failing: readonly TimerInfo[] = []): string[] {
+  const problems = failing.map(
+    ({ name, method }) =>
+      `The method ${method} keeps failing when ${name === membersTimerName ? '`onMembersChanged`' : 'a timer'} runs it. \`instar log\` shows the error. Remove the cause or release a repair; the peer retries at least every ten minutes. \`instar service timers\` shows the timer, and \`--remove\` removes it.`
+  )
+  return [...new Set(problems)]
 }

@@ -65,6 +65,9 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   clearTimers: ['/v1/clear-timers', { version: 2 }, 'clearTimers {"version":2}'],
   queuedCalls: ['/v1/outbox?limit=5&peer=other', undefined, 'queuedCalls 5 other'],
   clearQueuedCalls: ['/v1/clear-outbox', { ids: ['a'] }, 'clearQueuedCalls {"ids":["a"]}'],
+  deadLetters: ['/v1/dead-letters?limit=5&peer=other', undefined, 'deadLetters 5 other'],
+  retryDeadLetters: ['/v1/retry-dead-letters', { target: { all: true } }, 'retryDeadLetters {"all":true} false'],
+  dropDeadLetters: ['/v1/drop-dead-letters', { ids: ['a'] }, 'dropDeadLetters {"ids":["a"]}'],
   changePolicy: [
     '/v1/policy',
     { set: { highestVersion: null }, unset: ['windows'] },

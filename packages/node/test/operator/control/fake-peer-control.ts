@@ -231,6 +231,18 @@ export function createFakePeerControl(): FakePeerControl {
       note(`clearQueuedCalls ${JSON.stringify(target)}`)
       return []
     },
+    async deadLetters(countMax, peer) {
+      note(`deadLetters ${countMax} ${peer}`)
+      return []
+    },
+    async retryDeadLetters(target, evenIfRun) {
+      note(`retryDeadLetters ${JSON.stringify(target)} ${evenIfRun}`)
+      return { retried: [], skipped: [] }
+    },
+    async dropDeadLetters(target) {
+      note(`dropDeadLetters ${JSON.stringify(target)}`)
+      return []
+    },
     async changePolicy(change) {
       note(`changePolicy ${JSON.stringify(change)}`)
       return [{ rule: 'highestVersion', from: 'operator' }]

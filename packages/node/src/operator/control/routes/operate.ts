@@ -5,6 +5,10 @@ import { defined } from '@instar/core'
 import { rulesFor } from '../../settings/shown-policy.js'
 
 const done = { done: true } as const
+const callQuery = z.object({
+  limit: z.coerce.number().int().min(1).max(10_000).default(100),
+  peer: z.string().optional()
+})
 
 /** The routes for this peer's operator. The operator can override an upgrade's schedule, but not halts or limits. */
 export const operateRoutes: readonly ControlRoute[] = [
@@ -104,7 +108,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     path: '/v1/outbox',
     name: 'queuedCalls',
     summary: 'The calls that the object has queued for other peers, the oldest one first.',
-    query: z.object({ limit: z.coerce.number().int().min(1).max(10_000).default(100), peer: z.string().optional() }),
+    query: callQuery,
     answer: 'QueuedCallList',
     handle: async (control, { query }) => ({ calls: await control.queuedCalls(query.limit, query.peer) })
   }),
@@ -112,10 +116,38 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/clear-outbox',
     name: 'clearQueuedCalls',
-    summary: 'Remove queued calls by id, or all calls to one receiver. The answer lists the removed calls.',
+    summary:
+      'Remove queued calls by id, or all calls to one receiver. The answer lists the calls, which are now dead letters.',
     body: 'QueuedCallTarget',
     answer: 'QueuedCallList',
     handle: async (control, { body }) => ({ calls: await control.clearQueuedCalls(body) })
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/dead-letters',
+    name: 'deadLetters',
+    summary: 'The calls that the outbox has given up, without their arguments. Declined and removed calls come last.',
+    query: callQuery,
+    answer: 'DeadLetterList',
+    handle: async (control, { query }) => ({ letters: await control.deadLetters(query.limit, query.peer) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/retry-dead-letters',
+    name: 'retryDeadLetters',
+    summary: 'Move dead letters to the end of the outbox. A call that may have run needs `evenIfRun`.',
+    body: 'DeadLetterRetry',
+    answer: 'DeadLettersRetried',
+    handle: (control, { body }) => control.retryDeadLetters(body.target, body.evenIfRun ?? false)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/drop-dead-letters',
+    name: 'dropDeadLetters',
+    summary: 'Delete dead letters for good. Dropping all of them also resets the count of discarded calls.',
+    body: 'DeadLetterTarget',
+    answer: 'DeadLetterList',
+    handle: async (control, { body }) => ({ letters: await control.dropDeadLetters(body) })
   }),
   defineRoute({
     method: 'POST',

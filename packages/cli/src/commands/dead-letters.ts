@@ -1,0 +1,122 @@
+import { InstarError, plural } from '@instar/core'
+import type { DeadLettersRetried, DeadLetterTarget, ShownDeadLetter } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import { resolvePeer } from '../control/resolve-peer.js'
+import { CheckFailed } from '../exit-code.js'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import { parseCount } from '../options/values.js'
+import type { Lines } from '../output/lines.js'
+
+interface Options extends PeerOptions {
+  readonly limit: number
+  readonly to?: string
+  readonly all?: true
+  readonly retry?: true
+  readonly evenIfRun?: true
+  readonly drop?: true
+}
+
+/** Adds `instar service dead-letters`. */
+export function addDeadLetters(service: Command): void {
+  service
+    .command('dead-letters')
+    .argument('[ids...]', 'with --retry or --drop: the ids of calls')
+    .summary('list, retry or drop the calls that the outbox has given up')
+    .description(
+      'Lists the calls of ctx.after that the outbox has given up, and why. A retry puts calls at the end of the outbox, with their original arguments. It skips a call that may have run, unless you add --even-if-run. It sends a declined or removed call only if you give its id. You cannot undo --drop.'
+    )
+    .option('--to <peer>', 'only the calls to this receiver')
+    .option('--limit <count>', 'list at most this many calls', parseCount, 100)
+    .option('--retry', 'send calls again')
+    .option('--even-if-run', 'with --retry: also send calls that may then run twice')
+    .option('--drop', 'delete calls for good')
+    .option('--all', 'with --retry or --drop: all calls')
+    .notWith('--retry', ['--limit', '--drop'])
+    .notWith('--drop', ['--limit'])
+    .onlyWith('--retry', ['--even-if-run'])
+    .examples(
+      'instar service dead-letters',
+      'instar service dead-letters --retry --all',
+      'instar service dead-letters --drop 3f9a1c07b2e4'
+    )
+    .run(async (io, ids: readonly string[], options: Options) => {
+      assertSelection(ids, options)
+      await withPeer(options, io, async client => {
+        const peer = options.to === undefined ? undefined : await resolveReceiver(options.to, client)
+        const target: DeadLetterTarget = options.all ? { all: true } : peer === undefined ? { ids: [...ids] } : { peer }
+        if (options.retry) {
+          reportRetry(await client.retryDeadLetters(target, options.evenIfRun ?? false), ids, io)
+        } else if (options.drop) {
+          const letters = await client.dropDeadLetters(target)
+          io.result({ letters }, () => `Dropped ${plural(letters.length, 'call')}.`)
+          assertFound(ids, letters)
+        } else {
+          const letters = await client.deadLetters(options.limit, peer)
+          const none = `There is no dead letter${peer === undefined ? '' : ` for ${options.to}`}.`
+          io.result({ letters }, () => (letters.length === 0 ? none : letterTable(letters, io)))
+        }
+      })
+    })
+}
+
+function assertSelection(ids: readonly string[], { retry, drop, all, to }: Options): void {
+  const isChange = retry ?? drop ?? false
+  if (isChange && [ids[0], to, all].filter(each => each !== undefined).length !== 1)
+    throw new InstarError(
+      'BadInput',
+      'Give either the ids of calls, --to or --all. `instar service dead-letters` lists the calls.'
+    )
+  if (!isChange && (ids[0] ?? all) !== undefined)
+    throw new InstarError('BadInput', 'Ids and --all select calls to change: add --retry or --drop, or leave them out.')
+}
+
+/** The receiver of a dead letter may be no member at all. So it comes before the name of a peer. */
+async function resolveReceiver(text: string, client: ControlClient): Promise<string> {
+  return (await client.deadLetters(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())
+}
+
+const skipWords = {
+  deliberate: 'that a receiver has declined or an operator has removed: give the id of such a call to retry it',
+  mayHaveRun: "that may have run already: check the receiver's state, and add --even-if-run if a second run is safe",
+  noRoom: 'because the outbox is half full: repeat this command when it has emptied',
+  unreadable: 'that this Instar cannot read: update Instar, or use --drop'
+}
+
+function reportRetry(result: DeadLettersRetried, ids: readonly string[], io: Io): void {
+  const { retried, skipped } = result
+  const risky = retried.filter(each => each.mayHaveRun).length
+  const skips = [...Map.groupBy(skipped, each => each.why)].map(([why, { length }]) => ({
+    isFailure: why !== 'deliberate',
+    text: `Skipped ${plural(length, 'call')} ${skipWords[why]}.`
+  }))
+  io.result(result, () => [
+    `Moved ${plural(retried.length, 'call')} to the outbox.`,
+    risky === 0 ? [] : io.style('yellow', `! ${plural(risky, 'call')} may have run already, and can now run twice.`),
+    skips.flatMap(({ isFailure, text }) => (isFailure ? [] : text))
+  ])
+  const failures = skips.flatMap(({ isFailure, text }) => (isFailure ? text : []))
+  if (failures.length > 0) throw new CheckFailed(failures.join(' '))
+  assertFound(ids, retried)
+}
+
+function assertFound(ids: readonly string[], found: readonly ShownDeadLetter[]): void {
+  const missing = ids.find(id => !found.some(each => each.id === id))
+  if (missing !== undefined)
+    throw new CheckFailed(`No dead letter has the id ${missing}: instar service dead-letters lists them.`)
+}
+
+function letterTable(letters: readonly ShownDeadLetter[], io: Io): Lines {
+  const rows = letters.map(({ id, peer, className, method, queued, cause, mayHaveRun, lastError, reason }) => [
+    id,
+    io.names.withId(peer),
+    cause === 'unreadable' ? '' : `${className}.${method}`,
+    queued,
+    cause,
+    mayHaveRun ? 'unknown' : 'no',
+    lastError === undefined ? '' : `${lastError}: ${reason}`
+  ])
+  return io.table(['ID', 'TO', 'COMMAND', 'QUEUED', 'CAUSE', 'HAS RUN', 'LAST ERROR'], rows)
+}
