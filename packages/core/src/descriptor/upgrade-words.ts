@@ -46,6 +46,7 @@ export function upgradeWords(
   const { isReplicated, convertsState, takesSnapshot } = traitsOf(upgrade)
   const condition = back === 'exact' && convertsState ? (isReplicated ? replicatedWords : roundTripWords) : ''
   const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
+  const queued = back === 'exact' && upgrade.program === undefined ? queuedCallWords : ''
   const coverage = takesSnapshot && back !== 'none' ? `; the snapshot ${coverageWords(upgrade.program ?? {})}` : ''
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
@@ -56,7 +57,7 @@ export function upgradeWords(
     state: overlapWords(upgrade, names.new) ?? `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
     back:
       overlapBackWords(upgrade) ??
-      (loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
+      (loses === undefined ? rollback + condition + queued : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
     health: healthWords(upgrade)
   }
 }
@@ -119,6 +120,8 @@ const transformWords: Readonly<Record<ClassUpgrade['transform'], string>> = {
 const roundTripWords =
   '; each peer first tests this on a copy of its files, and uses the rollback mode `copy` if the test fails'
 
+const queuedCallWords = '; a queued call that its receiver cannot run becomes a dead letter'
+
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
@@ -128,7 +131,7 @@ function twinBackWords(names: { readonly old: string; readonly new: string }): s
 }
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
-  exact: 'exact: every acknowledged call and answer of both versions is kept',
+  exact: 'exact: the state keeps the effects of all acknowledged calls of both versions',
   transform:
     "by the author's reverse transform, and callers wait as long as that takes; the trial's data is SET ASIDE for the operator, and the service LOSES:",
   copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator; calls that the trial has made to other peers are NOT undone',
