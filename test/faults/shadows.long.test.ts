@@ -156,7 +156,7 @@ describe.each([
     'answers wrongly': /the arguments of the equivalent add/,
     loops: /event loop was blocked/,
     exits: /code 9/,
-    hangs: over
+    hangs: /took longer than the call's remaining/
   }
 
   it.each(cells)('makes the peer roll back if its shadow %s, and every acknowledged call is kept', async what => {
@@ -164,7 +164,7 @@ describe.each([
     const callers = await suite.begin(planted)
     // Two failures end the trial. Fewer calls can cause them, because the client retries.
     for (let times = 0; times < 2 && phaseOf(await suite.peer.status()) === 'trial'; times++)
-      await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 15_000 })
+      await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: what === 'hangs' ? 3000 : 15_000 })
     await suite.expectEnd(planted, /^rolledBack$/, reasons[what] ?? /^$/)
     await suite.expectRecovery(callers, planted)
   })
@@ -174,21 +174,32 @@ describe('the past simulation object of a committed twin', () => {
   const suite = useStage('committed', { module: 'ledger/v2-twin-faulty', from: 'committed', stable: '0s' })
 
   it.each([
-    { what: 'throws', refusal: /its simulation object failed/, cause: /failed in \$enter: planted: it stumbles/ },
-    { what: 'hangs', refusal: /its simulation object failed/, cause: over },
-    { what: 'loops', refusal: /its host process ended/, cause: /event loop was blocked/ }
-  ])('is retired if its shadow $what, and the call still succeeds', async ({ what, refusal, cause }) => {
+    { what: 'throws', cause: /failed in \$enter: planted: it stumbles/ },
+    { what: 'hangs', cause: /took longer than the call's remaining/ }
+  ])('stays if its shadow $what, and a restart does not end the problem', async ({ what, cause }) => {
     const planted = `${what} in $enter`
+    const callers = await suite.begin(planted)
+    expect(await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 3000 }), planted).toBeUndefined()
+    await load?.check(planted)
+    await suite.peer.stop()
+    await suite.peer.start()
+    const { served, problems } = await suite.peer.until('serves', isServing)
+    expect([served, problems.join()]).toEqual([[1, 2], expect.stringMatching(cause)])
+    await callers.check(suite.peer, `${planted}, after a start`)
+    suite.ends(planted)
+  })
+
+  it('is retired if its shadow blocks the host, and the call still succeeds', async () => {
+    const planted = 'loops in $enter'
     const callers = await suite.begin(planted)
     await load?.stop()
     expect(await callers.add(suite.peer, 2, poison), planted).toBeDefined()
     await suite.peer.until('has retired version 1', status => status.served?.[0] === 2 && isServing(status), patienceMs)
     const refused: unknown[] = []
     await callers.add(suite.peer, 1, { timeoutMs: 4000, onError: error => refused.push(error) })
-    expect(String(refused[0]), planted).toMatch(refusal)
+    expect(String(refused[0]), planted).toMatch(/its host process ended/)
     // The whole cause can quote the service, so it is for the operator.
-    const logged = async () => (await suite.peer.control.log(1000)).findLast(line => line.includes('"phase":"retired"'))
-    await expect.poll(logged, { message: planted, timeout: patienceMs }).toMatch(cause)
+    expect((await suite.peer.status()).problems.join()).toMatch(/Version 1 is no longer served.*event loop was blocked/)
     for (let i = 0; i < 5; i++) await callers.add(suite.peer, 2)
     await callers.check(suite.peer, planted)
     await suite.peer.stop()

@@ -138,6 +138,8 @@ describe('the state of a running peer', () => {
 
 describe('commands that change a running peer', () => {
   it.each([
+    [['peer', 'retire', '1', '--yes'], ['retire 1']],
+    [['peer', 'retire', '1', '--dry-run'], []],
     [['peer', 'approve', '2'], ['approve 2']],
     [['peer', 'approve', '2', '--now'], ['approve 2 now']],
     [['peer', 'approve', 'v2', '--dry-run'], []],

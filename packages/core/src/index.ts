@@ -265,7 +265,13 @@ export {
   wordsThere,
   type Problem
 } from './problems/advice.js'
-export { adviceHere, inconclusiveWords, obstacleToApproval, obstacleToOrder } from './problems/obstacles.js'
+export {
+  adviceHere,
+  inconclusiveWords,
+  obstacleToApproval,
+  obstacleToOrder,
+  obstacleToRetirement
+} from './problems/obstacles.js'
 export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
 export type { OperatorOrder, Remedy } from './problems/advice.js'

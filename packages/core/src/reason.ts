@@ -61,6 +61,7 @@ export type ReasonCode =
   | 'skipped'
   | 'rejected'
   | 'missedCommands'
+  | 'retiredAfterFailure'
   | 'rollbackFailed'
   | 'approval'
   | 'evaluating'

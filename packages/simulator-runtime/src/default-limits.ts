@@ -22,7 +22,7 @@ export const defaultLimits = {
   flowsMax: 1000,
   /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */
   lateCallBytesMax: 64 * 1024 * 1024,
-  /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
+  /** Time limit for a future simulation object in a call to another version. Capped at half of the caller's remaining time (P2). */
   simulationMsMax: 1000,
   /**
    * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command

@@ -44,8 +44,8 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when a simulation object has failed (§7). Normally the host has then stopped using it. But if it serves the old version during a
-   * trial, the peer must roll back instead. The host reports these failures again at each start.
+   * Called when a simulation object has failed (§7). A past one stays in service if the report names a call. Otherwise the host has
+   * stopped using it, and reports the failure again at each start.
    */
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   /**

@@ -26,16 +26,18 @@ export class Judge {
   }
 
   /**
-   * Throws if a simulation object has failed. A real peer would only stop serving that version (§7), but the check reports the failure as a
-   * mistake.
+   * Throws if a simulation object has failed. A real peer would only refuse the command or withdraw that version (§7), but the check
+   * reports the failure as a mistake.
    */
   assertSimulated(): void {
-    const failed = this.#history.failures.find(({ kind }) => kind !== 'opaque' && kind !== 'earlier')
+    const failed = this.#history.failures.find(
+      ({ kind, role }) => (kind !== 'opaque' || role === 'past') && kind !== 'earlier'
+    )
     if (failed === undefined) return
     const withdrawn = `the ${failed.role} simulation object of version ${failed.revision}`
     const blame = this.#history.recorder.blame(failed.cause)
-    const text =
-      blame === undefined ? `${withdrawn} failed: ${failed.cause}` : `${blame}. So a peer would withdraw ${withdrawn}`
+    const effect = failed.role === 'past' ? 'refuse the command' : `withdraw ${withdrawn}`
+    const text = blame === undefined ? `${withdrawn} failed: ${failed.cause}` : `${blame}. So a peer would ${effect}`
     throw flawed(failed.kind === 'build' ? 'transform' : 'simulation', text)
   }
 

@@ -10,11 +10,11 @@ import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
-import { confirm } from '../options/confirm.js'
+import { confirm, type ConfirmOptions } from '../options/confirm.js'
 import { approvalText, replayLines } from '../output/status-text.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
-  for (const add of [addPeerApprove, addPeerRehearse]) add(peer)
+  for (const add of [addPeerApprove, addPeerRehearse, addPeerRetire]) add(peer)
 }
 
 function addPeerApprove(peer: Command): void {
@@ -171,4 +171,28 @@ function reportText(report: RehearsalReport): Lines {
     `  took                ${durationWords(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]
+}
+
+function addPeerRetire(peer: Command): void {
+  const command = peer
+    .command('retire')
+    .argument('<version>', 'the newest version to retire', parseVersion)
+    .summary('stop serving an old version on this peer')
+    .description(
+      'Stops serving an old version and all older ones on this peer, even if callers still use them. Use it if the simulation object of that version makes commands fail. You cannot undo this. If a failure has already ended the version, the command removes that problem from the status.'
+    )
+    .confirms()
+    .examples('instar peer retire 1 --data ./one')
+    .run(async (io, version: number, options: PeerOptions & ConfirmOptions) => {
+      await withPeer(options, io, client => client.retire(version, true))
+      const what = `v${version} and all older versions at this peer`
+      const loss = 'Their calls and timers will no longer run, and a revert cannot return to a retired twin.'
+      const isConfirmed = await confirm(`${loss} Retire ${what} for good?`, options, io)
+      if (isConfirmed) await withPeer(options, io, client => client.retire(version, false))
+      io.result(
+        { retired: version, dryRun: !isConfirmed },
+        () => `${isConfirmed ? 'Retired' : 'Would retire'} ${what}.`
+      )
+    })
+  addDryRunOption(command)
 }

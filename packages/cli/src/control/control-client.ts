@@ -109,6 +109,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       version: number,
       { now = false, ...seen }: { readonly now?: boolean; readonly chainId?: string } = {}
     ): Promise<void> => ask('POST', '/v1/approve', { version, now, ...seen }),
+    retire: (version: number, dryRun: boolean): Promise<void> => ask('POST', '/v1/retire', { version, dryRun }),
     rollBack: (version: number): Promise<void> => ask('POST', '/v1/roll-back', { version }),
     hold: (target: HoldTarget): Promise<void> => ask('POST', '/v1/hold', targetOf(target)),
     resume: (target: HoldTarget): Promise<void> => ask('POST', '/v1/resume', targetOf(target)),

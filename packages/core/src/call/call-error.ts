@@ -9,7 +9,7 @@ export const callErrorCodes = [
   'Disallowed',
   /** The peer does not serve this version yet (R3). `served` is the range that it serves. @fix Wait, or call another peer. */
   'NotYet',
-  /** The peer is replacing or restarting its host. @fix Wait. */
+  /** The peer is replacing or restarting its host, or a past simulation object has failed. @fix Wait. If it lasts, see `instar status`. */
   'Upgrading',
   /** The peer no longer serves the version (R3). @fix Use a newer version of the contract. */
   'Retired',

@@ -8,9 +8,11 @@ import { countHostCrash } from '../hosting/supervise.js'
 import { recordObjectCrash } from '../health/crashes.js'
 import { crashedOnTrial, restartStablePeriod, rollBack } from './trial/trial.js'
 import { setPhase, type Turn } from '../state/turn.js'
-import { classAt, upgradeAt, type Lineage } from '../version-log/version-log.js'
-import { retireBelow } from './retire/retire.js'
-import { isSkipped } from '../state/history.js'
+import { classAt, upgradeAt, upgradePathTo, type Lineage } from '../version-log/version-log.js'
+import { noteUse, recordSimulationFault, retireBelow } from './retire/retire.js'
+import { floorOf, isSkipped } from '../state/history.js'
+import { findSimulationFault } from '../hosting/past-failures.js'
+import { repairedBy } from '../state/upgrade-path.js'
 import { isIntroduced, isSwitching } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 
@@ -68,8 +70,8 @@ function isBackground({ object: { program } }: HostPlan, cause: Reason): boolean
 }
 
 /**
- * Handles a failed simulation object (§7, P2). Before the commit, the failure counts as a crash of the new version. If the peer cannot roll
- * back, it retires the versions that a failed *past* simulation object has served.
+ * Handles a failed simulation object (§7, P2). Before the commit, the failure counts as a crash of the new version. Afterwards, the peer
+ * reports it, and keeps serving the old version if the host can (R8).
  */
 export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
   const { state } = turn
@@ -81,8 +83,33 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
   if (revision > plan.object.revision) futureFailed(turn, fact)
   else if (revision === plan.object.revision) return
   // If the host names a call, only that call has failed. Otherwise the host has already stopped serving the old version.
-  else if (by !== undefined && isOnTrialWithRollback(state, lineage)) crashedOnTrial(turn, cause, by)
+  else if (by !== undefined) pastFailedInCall(turn, lineage, plan, fact)
   else pastFailed(turn, lineage, revision, cause)
+}
+
+function pastFailedInCall(
+  turn: Turn,
+  lineage: Lineage,
+  plan: HostPlan,
+  { revision, cause, by }: Extract<Fact, { fact: 'simulationFailed' }>
+): void {
+  const { state, now } = turn
+  const { log, running } = state
+  // Patches share a revision, so the simulation object stays until the newest of their versions is retired.
+  const version = upgradePathTo(log, lineage, running).findLast(
+    each => each >= state.lowest && classAt(log, lineage, each).revision === revision
+  )
+  const bundle = plan.past.find(each => each.revision === revision)?.bundle
+  if (version === undefined || bundle === undefined || version === running) return
+  if (state.versions.get(running)?.phase === 'rollingBack') return
+  // A rollback would not end a failure that is older than the trial, and must not bring bad code back (promise B).
+  const isExcused =
+    version < floorOf(state) &&
+    (findSimulationFault(state, version, now) !== undefined || repairedBy(state, running).length > 0)
+  if (isOnTrialWithRollback(state, lineage) && !isExcused) return crashedOnTrial(turn, cause, by)
+  // The router does not count a refused call as use, but its caller still needs the version.
+  if (by?.revision === revision) noteUse(turn, version)
+  recordSimulationFault(turn, version, { bundle, cause, atMs: now.wallMs })
 }
 
 function futureFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
@@ -145,7 +172,7 @@ function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: Reaso
   // Retire all versions that depend on the failed simulation object.
   let low = state.lowest
   while (low < state.running && (isSkipped(state, low) || classAt(state.log, lineage, low).revision <= revision)) low++
-  retireBelow(turn, low, cause)
+  retireBelow(turn, low, { ...cause, code: 'retiredAfterFailure' })
 }
 
 function isOnTrialWithRollback(state: PeerState, lineage: Lineage): boolean {

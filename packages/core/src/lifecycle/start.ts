@@ -281,7 +281,8 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
   }
   for (const [version, quiet] of state.quiet) {
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
-    if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
+    if (quiet.writtenMs > quiet.writtenFromMs || quiet.fault !== undefined)
+      entries.push(unusedTimeEntry(state, version, quiet))
   }
   entries.push(...[...state.update.versions.values()].map(each => toUpdateEntry(state, each)))
   return [...entries, ...holdEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]

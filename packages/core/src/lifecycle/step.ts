@@ -23,7 +23,7 @@ import type { Fact, Input, Outcome } from '../state/input.js'
 import { applyOperatorOrder, applyResumeOrders, applyStops } from './orders.js'
 import { judgeSimulations } from '../hosting/probation.js'
 import { measured } from './introduce/preflight.js'
-import { countDowntime, noteUse, retireVersions } from './retire/retire.js'
+import { countDowntime, noteUse, retireByOrder, retireVersions } from './retire/retire.js'
 import { endRehearsals, stateRehearsed } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
 import { maybeJoin, recordSyncedPeer } from './join.js'
@@ -218,6 +218,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return
     case 'operator':
       return applyOperatorOrder(turn, fact.word, fact.version)
+    case 'retire':
+      return retireByOrder(turn, fact.version)
     case 'policy':
       return changePolicy(turn, fact.set, fact.unset)
     case 'configChanged':

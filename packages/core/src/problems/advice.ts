@@ -252,6 +252,22 @@ const table = {
   },
   leftOut: { says: it => `${it.name} is not served here until the upgrade, because ${it.why}`, remedy: () => [] },
 
+  // The simulation object of an old version has failed after the commit (R8).
+  simulationFails: {
+    says: it =>
+      `${it.name} is still served here, but a command has no effect if its simulation object fails: ${it.why}`,
+    remedy: it => [
+      [
+        it.repair('mend the twin or simulation object and publish it with %'),
+        run(`stop serving version ${it.version} with %`, `peer retire ${it.version}`)
+      ]
+    ]
+  },
+  retiredAfterFailure: {
+    says: it => `${it.name} is no longer served here, after a failure of its simulation object: ${it.why}`,
+    remedy: it => [['upgrade its callers'], [run('% ends this report', `peer retire ${it.version}`)]]
+  },
+
   // The authors' documents keep the peer from the version.
   halted: {
     remedy: it =>

@@ -5,7 +5,7 @@ import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-versi
 import { pendingUpdates } from '../hosting/releases.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
 import { ownWords, inSentence, type Words } from '../reason.js'
-import { rollbackTargetOf } from '../state/history.js'
+import { floorOf, rollbackTargetOf } from '../state/history.js'
 import {
   haltOrForkOf,
   heldOnPathTo,
@@ -75,6 +75,15 @@ export function obstacleToOrder(state: State, order: OperatorOrder, version: num
       ? 'this peer has no service'
       : obstacles[order](state, version)
   return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
+}
+
+/** Returns why the operator cannot retire a version, as a sentence that says what to do instead. */
+export function obstacleToRetirement(state: State, version: number): string | undefined {
+  const refusal = `Version ${version} cannot be retired here`
+  if (state.lineage === undefined) return `${refusal}: this peer runs no service.`
+  if (version >= state.running) return `${refusal}: this peer runs version ${state.running}; name an older version.`
+  if (version < floorOf(state)) return undefined
+  return `${refusal}: version ${state.running} is not committed; repeat the command after its trial.`
 }
 
 const obstacles = { approve: obstacleToApproval, goNow: toGoNow, hold: toHold, resume: toResume, rollBack: toRollBack }

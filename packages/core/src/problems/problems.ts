@@ -10,6 +10,7 @@ import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import { hasErrorsWithoutVerdict } from '../health/judge.js'
 import { isRollbackRefused, nextVersion } from '../hosting/goal.js'
 import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
+import { findRetirementFault, findSimulationFault } from '../hosting/past-failures.js'
 import { bundlesToRun, refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../phase.js'
@@ -35,6 +36,7 @@ export function problemsHere(state: PeerState, now: Now): Problem[] {
   const current = updates.filter(({ version }) => begun.every(each => each.version <= version))
   return [
     ...crashProblems(state, now),
+    ...findOldVersionProblems(state, now),
     ...(bad === undefined ? [] : [{ code: 'failsCalls', ...bad } as const]),
     ...[...state.versions.values(), ...current].flatMap(progress => {
       const { version, phase } = progress
@@ -94,6 +96,17 @@ function crashProblems(state: PeerState, now: Now): Problem[] {
   const phase = state.versions.get(version)?.phase === 'trial' ? 'trial' : 'committed'
   const mayBeAdopted = version === joinedAt && traitsOf(lineage && classAt(log, lineage, version).upgrade).takesSnapshot
   return [{ code: mayBeAdopted ? 'firstVersionCrashes' : 'crashLoop', version, phase, cause: crashLoopWords(loop) }]
+}
+
+function findOldVersionProblems(state: PeerState, now: Now): Problem[] {
+  const failing = [...state.quiet.keys()].flatMap((version): Problem[] => {
+    const fault = findSimulationFault(state, version, now)
+    return fault === undefined ? [] : [{ code: 'simulationFails', version, cause: fault.cause }]
+  })
+  // Versions retire in order, so the newest one stands for the others.
+  const version = Math.max(0, ...[...state.versions.keys()].filter(each => findRetirementFault(state, each)))
+  const cause = findRetirementFault(state, version)
+  return cause === undefined ? failing : [...failing, { code: 'retiredAfterFailure', version, cause }]
 }
 
 function troubleOf(state: PeerState, progress: VersionProgress): Found {

@@ -82,6 +82,8 @@ export type Fact =
   /** The peers that are connected now. */
   | { readonly fact: 'neighbours'; readonly peers: readonly string[] }
   | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
+  /** The operator retires this version and all older ones, although callers may need them. */
+  | { readonly fact: 'retire'; readonly version: number }
   /** The operator changes the local policy. `set` contains new settings, and `unset` names the settings to remove. */
   | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }
   /**
@@ -121,8 +123,8 @@ export type Fact =
       readonly by?: FailedCall
     }
   /**
-   * A simulation object of the running host failed (§7). The host has already removed it, or is waiting for a rollback. This event can
-   * arrive more than once.
+   * A simulation object of the running host failed (§7). The host has already removed it, unless it is a past one and `by` names a call.
+   * This event can arrive more than once.
    *
    * - `revision` identifies the simulation object's contract.
    * - `transient` means that its state could not be built because the disk is full or failing. The code is not at fault, so a retry can

@@ -5,7 +5,7 @@ import type { PolicyOverrides } from '../config.js'
 import type { Lineage } from '../version-log/version-log.js'
 import type { AnswerFigures, InconclusiveRehearsal, InconclusiveTrial } from '../health/inconclusive.js'
 import type { UpdateRecord } from './update.js'
-import type { StoredReason } from '../reason.js'
+import type { Reason, StoredReason } from '../reason.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
@@ -99,7 +99,7 @@ export type JournalEntry =
   | { readonly type: 'policy'; readonly set: PolicyOverrides }
   /**
    * How long a version has received no calls, excluding this peer's downtime (§14). `usedAtMs` is the wall clock time of the last known
-   * call. The peer writes at most two such entries per hour for each old version that it serves.
+   * call. The peer writes only a few such entries per hour for each old version that it serves.
    */
   | {
       readonly type: 'quiet'
@@ -107,6 +107,7 @@ export type JournalEntry =
       readonly chainId: string
       readonly quietMs: number
       readonly usedAtMs?: number
+      readonly fault?: SimulationFault
     }
   /**
    * An operator is restoring the state of this version from a backup. The entry is written before the state changes. It tells the next
@@ -130,6 +131,15 @@ export type JournalEntry =
       /** Set if the version had failed at this peer before the signed order. */
       readonly isExcused?: true
     }
+
+/** The failure of a past simulation object that has stayed in service. */
+export interface SimulationFault {
+  /** The bundle that contains the failed code. */
+  readonly bundle: string
+  readonly cause: Reason
+  /** The wall clock time of the failure. */
+  readonly atMs: number
+}
 
 /**
  * The commands that an operator can give for one version.

@@ -1,3 +1,4 @@
+import type { SimulationFault } from './journal-entries.js'
 import { noCalls, type HealthSignals, type TrialWatch } from '../health/judge.js'
 import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
@@ -338,6 +339,8 @@ export interface Quiet {
   writtenMs: number
   /** The value of `fromMs` in the last journal entry about this version. */
   writtenFromMs: number
+  /** The last failure of the version's simulation object. Read it with `findSimulationFault`. */
+  fault?: SimulationFault | undefined
 }
 
 export interface BundleState {

@@ -193,8 +193,10 @@ export function notRunning(): CallError {
   return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
 }
 
+/** `Upgrading` has a `reason` if committed code has failed. Each attempt would then repeat the command's outside effects, and fail again. */
 function isTransient(thrown: unknown): thrown is CallError {
-  return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
+  if (!(thrown instanceof CallError)) return false
+  return thrown.code === 'Unreachable' || (thrown.code === 'Upgrading' && thrown.detail.reason === undefined)
 }
 
 /** Marks an error as "may have run". Use it if an earlier attempt may have run the request, so that the caller is not misled. */

@@ -75,13 +75,15 @@ export class FaultReporter {
     this.#report({ className, version: versionShown(revision, host?.plan), role, method, kind: error.code, cause })
   }
 
-  /** Reports that a simulation object failed and is no longer served. Drops duplicates, because every restarted host repeats the report. */
-  withdrawn(host: HostProcess, { revision, role, cause }: SimulationFailed): void {
+  /** Reports that a simulation object has failed. A withdrawal counts once, because every restarted host repeats its report. */
+  simulationFailed(host: HostProcess, { revision, role, cause, by }: SimulationFailed): void {
+    const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
+    if (role === 'past' && by !== undefined)
+      return this.#report({ className, version: revision, role, method: by.method, kind: 'SimulationFailed', cause })
     const key = `${revision} ${cause}`
     if (this.#reported.has(key)) return
     if (this.#reported.size >= reportedMax) this.#reported.clear()
     this.#reported.add(key)
-    const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
     this.#report({ className, version: revision, role, method: '', kind: 'Withdrawn', cause })
   }
 

@@ -334,7 +334,7 @@ export class HostManager {
         this.#init.onBroken?.(error)
       },
       onSimulationFailed: failed => {
-        if (failed.machine === undefined) this.#faults.withdrawn(host, failed)
+        if (failed.machine === undefined) this.#faults.simulationFailed(host, failed)
         this.#init.onSimulationFailed?.(host.plan, failed)
       },
       dieAfterCommand: this.#dieAfterCommand

@@ -1,4 +1,4 @@
-import { defined, InstarError, obstacleToOrder, type OperatorOrder } from '@instar/core'
+import { defined, InstarError, obstacleToOrder, obstacleToRetirement, type OperatorOrder } from '@instar/core'
 import type { Engine } from './engine.js'
 
 /**
@@ -11,6 +11,15 @@ export async function operate(engine: Engine, word: OperatorOrder, version: numb
   const obstacle = obstacleToOrder(engine.state, word, version)
   if (obstacle !== undefined) throw new InstarError('BadInput', obstacle)
   engine.input({ fact: 'operator', word, ...defined({ version }) })
+  await engine.kept()
+}
+
+/** Retires a version and all older ones, and waits until that is stored. @throws InstarError BadInput if the peer needs the version */
+export async function retireVersion(engine: Engine, version: number, isDryRun: boolean): Promise<void> {
+  const obstacle = obstacleToRetirement(engine.state, version)
+  if (obstacle !== undefined) throw new InstarError('BadInput', obstacle)
+  if (isDryRun) return
+  engine.input({ fact: 'retire', version })
   await engine.kept()
 }
 

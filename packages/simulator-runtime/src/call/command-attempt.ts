@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import type { Chain } from '../code/chain.js'
 import type { Facade } from '../code/facade.js'
-import { disallowed, outOfContract, toCallError, upgrading } from '../code/failures.js'
+import { disallowed, outOfContract, toCallError } from '../code/failures.js'
 import type { SimulationFailure } from '../code/simulations.js'
 import { encodeAnswer, validAnswer } from '../code/validate.js'
 import type { StagedSends } from '../outbox/send.js'
@@ -28,8 +28,8 @@ export type NextStep =
   | { readonly step: 'commit'; readonly changes: Changes }
   /** A simulation object has failed in the middle of the call, so the method must run again without it (§7). */
   | { readonly step: 'rerun'; readonly failures: readonly SimulationFailure[] }
-  /** Nothing is stored, so that the caller can repeat the command. The peer must roll back if `endsTrial` is not empty. */
-  | { readonly step: 'handBack'; readonly error: CallError; readonly endsTrial: readonly SimulationFailure[] }
+  /** Nothing is stored, so that the caller can repeat the command. The failed simulation objects stay in service. */
+  | { readonly step: 'handBack'; readonly error: CallError; readonly failures: readonly SimulationFailure[] }
 
 /** Returns the changes of a command that has failed. None of its writes, calls and timers remain. */
 export function onlyError(error: CallError, failures: readonly SimulationFailure[] = []): Changes {
@@ -93,15 +93,15 @@ export class CommandAttempt {
   nextStep(outcome: Outcome): NextStep {
     const { sends, timers, touchedFiles, failures: newFailures } = this.#scope
     const failures = [...this.#earlierFailures, ...newFailures]
-    const endsTrial = failures.filter(each => this.#init.serving.simulations.endsTrial(each))
+    const staying = failures.filter(each => this.#init.serving.simulations.staysInService(each))
     const wasInterrupted = newFailures.some(each => each.needsRerun)
     const hasFailed = outcome instanceof CallError
 
     // A second run would change the files twice.
-    if (wasInterrupted && endsTrial.length === 0 && !touchedFiles) return { step: 'rerun', failures }
-    if (hasFailed && this.#isTemporary(outcome)) return { step: 'handBack', error: outcome, endsTrial: [] }
-    if (endsTrial[0] !== undefined && (wasInterrupted || !hasFailed))
-      return { step: 'handBack', error: upgrading(`${endsTrial[0].cause}; the call has not taken effect`), endsTrial }
+    if (wasInterrupted && staying.length === 0 && !touchedFiles) return { step: 'rerun', failures }
+    if (hasFailed && this.#isTemporary(outcome)) return { step: 'handBack', error: outcome, failures: [] }
+    if (staying[0] !== undefined && (wasInterrupted || !hasFailed))
+      return { step: 'handBack', error: this.#init.serving.simulations.toRefusal(staying[0]), failures: staying }
     if (!hasFailed) return { step: 'commit', changes: { outcome, layer: this.#access.layer, sends, timers, failures } }
     // A failed command leaves no change to mirror, so only the simulation objects that have interrupted it go out of service.
     const interrupting = failures.filter(each => each.needsRerun)

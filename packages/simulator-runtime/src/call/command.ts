@@ -87,7 +87,7 @@ export class Command implements LaneJob {
         await this.#run(next.failures)
         break
       case 'handBack':
-        this.#init.serving.simulations.report(next.endsTrial)
+        this.#init.serving.simulations.report(next.failures)
         this.cut(next.error)
     }
   }

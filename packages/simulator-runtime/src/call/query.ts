@@ -145,16 +145,12 @@ export class Query {
     }
   }
 
-  /** Takes the failed interceptor out of service, and runs the query again without it (§7). */
+  /** Reports the failed interceptor, and runs the query again without it (§7). */
   async #withoutFailed(facade: Facade, before: readonly SimulationFailure[]): Promise<void> {
     if (this.#over) return
     const { simulations } = this.#init.serving
     const failures = [...before, ...this.#scope.failures]
     this.#init.onFailures(this.#scope.failures)
-    if (failures.some(each => simulations.endsTrial(each))) {
-      this.cut(upgrading(`${failures[0]?.cause ?? ''}; the call has not taken effect`))
-      return
-    }
     const { chain } = simulations.without(failures)
     const next = chain.facades.get(facade.revision)
     if (next === undefined) {
@@ -187,9 +183,9 @@ function isThenable(value: unknown): value is PromiseLike<unknown> {
  */
 async function withdrawFailed({ store, simulations }: Serving, failures: readonly SimulationFailure[]): Promise<void> {
   const news = failures.filter(each => !simulations.chain.withdrawn.has(revisionOf(each.facade)))
-  const fatal = news.filter(each => simulations.endsTrial(each))
-  const rest = news.filter(each => !fatal.includes(each))
-  simulations.report(fatal)
+  const staying = news.filter(each => simulations.staysInService(each))
+  const rest = news.filter(each => !staying.includes(each))
+  simulations.report(staying)
   if (rest.length === 0) return
   const layer = new Layer()
   simulations.adopt(simulations.without(rest), layer)

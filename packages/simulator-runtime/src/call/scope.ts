@@ -40,6 +40,8 @@ type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | F
 
 /** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
 const simulationMsMin = 100
+/** A past simulation object times out this long before the call, so that the caller still gets the response. */
+const responseMs = 100
 
 /**
  * A running request, with its time, its random numbers and its access to the state. It creates one instance of the author's class for each
@@ -194,13 +196,16 @@ export class Scope implements RequestScope {
    * Applies a simulation object's time limit to a promise. The limit is half of the caller's remaining time, so that the caller still gets
    * an answer (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
    *
-   * A past simulation object always gets the full limit, because its failure retires the old version forever. A short deadline fails only
-   * the call.
+   * A past simulation object gets the remaining time, because the command cannot succeed without it. Under a short deadline the call ends
+   * first, and the simulation object does not count as failed.
    */
   inTime<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
-    const shareMs = role === 'past' ? Infinity : Math.max(simulationMsMin, remainingMs() / 2)
-    const allowedMs = Math.min(simulationMsMax, shareMs)
+    if (role === 'past') {
+      const leftMs = Math.max(simulationMsMax, Math.round(remainingMs() - responseMs))
+      return deadlines.limit(promise, leftMs, () => new Error(`it took longer than the call's remaining ${leftMs} ms`))
+    }
+    const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
     return deadlines.limitFairly(promise, allowedMs, () => {
       const advice = allowedMs === simulationMsMax ? ` ${raiseWords('limitFactor')}` : ''
       return new Error(`it took longer than ${Math.round(allowedMs)} ms${advice}`)
@@ -251,8 +256,7 @@ export class Scope implements RequestScope {
   }
 
   /**
-   * Lets an interceptor handle a call for the object. If the interceptor fails, it is taken out of service, and the object handles the call
-   * itself (§7).
+   * Lets an interceptor handle a call for the object. If the interceptor fails, this attempt of the request ends (§7).
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {

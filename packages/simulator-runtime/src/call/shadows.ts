@@ -51,9 +51,8 @@ export interface ShadowScope extends DelegateCalls {
  * The versions next to the command's version run their shadows first. A version is skipped if it made the call itself. Each shadow returns
  * equivalent calls at its own version. Those calls are the input for the next version's shadows, and so on.
  *
- * If a shadow fails, the command still succeeds. The host only stops serving the shadow's simulation object and those that depend on it
- * (P2). Twin upgrades have one exception: if the command ran at a simulation object and mirroring it toward the object fails, the whole
- * call is undone (§8).
+ * If a future simulation object fails, the command still succeeds. The host only stops serving that object and those that depend on it
+ * (P2). The command has no effect if a past simulation object fails (R8), or if a twin cannot mirror it toward the object (§8).
  */
 export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: Facade | undefined): Promise<void> {
   for (const listener of call.facade.shadowedBy) {

@@ -1,4 +1,4 @@
-import { defined, type StateMeta, messageOf, type FailedCall } from '@instar/core'
+import { CallError, defined, type StateMeta, messageOf, type FailedCall } from '@instar/core'
 import type { SimulationFailed } from '../host-types.js'
 import type { LoadedCode } from './load-code.js'
 import { putMeta } from '../state/meta.js'
@@ -31,7 +31,7 @@ export interface Without {
 }
 
 /**
- * Decides which versions this host serves. If a simulation object fails during a request, the host stops serving that object's version
+ * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version
  * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
  */
 export class Simulations {
@@ -103,11 +103,22 @@ export class Simulations {
   }
 
   /**
-   * Returns whether a failure forces the peer to roll back its upgrade (§7). It does if the old version's simulation object fails during
-   * the trial. The failed call then has no effect.
+   * Returns whether a failed simulation object stays in service, so that the command must have no effect (R8). This holds for a past one,
+   * because its state cannot be built again. But only a rollback can undo the command of a program.
    */
-  endsTrial(failure: SimulationFailure): boolean {
-    return this.#served.onTrial && failure.facade.role === 'past' && !failure.lacksEquivalent
+  staysInService({ facade }: SimulationFailure): boolean {
+    return facade.role === 'past' && (this.#served.onTrial || !this.code.object.isProgram)
+  }
+
+  /**
+   * Returns the error of a command whose simulation object stays in service. Clients, outboxes and timers retry it, and no health rule
+   * counts it. It leaves out the cause, which can quote secrets.
+   */
+  toRefusal({ facade }: SimulationFailure): CallError {
+    const message = `${nameOf(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
+    // On trial, a rollback can soon let the command pass. After the commit, the `reason` keeps the HTTP gateway from repeating it.
+    const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
+    return new CallError('Upgrading', { message, retryAfterMs: 1000, ...defined({ reason }) })
   }
 
   without(failures: readonly SimulationFailure[]): Without {
@@ -138,20 +149,20 @@ export class Simulations {
     putMeta(layer, { className: this.#served.className, meta: without.meta })
   }
 
-  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if a rollback is needed. */
+  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if they stay in service. */
   report(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
       // Name no call if the host has stopped serving an old version, because that affects all calls of the version.
-      const by = facade.role === 'past' && !this.endsTrial(failure) ? undefined : failure.by
+      const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
       this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by, kind }) })
     }
   }
 }
 
-/** The reason why the host must stop using a simulation object (§7). */
+/** The failure of a simulation object in a request (§7). */
 export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string

@@ -296,12 +296,13 @@ describe('a twin that fails', () => {
     expect(await answers()).toEqual(everywhere)
   })
 
-  it('after the commit stops serving the old version, and no call to the new version fails', async () => {
+  it('after the commit undoes the command at either version, and keeps serving both', async () => {
     await introduced()
     await object.upgrade(2)
     await object.commit()
-    await at2().paint(failing.v1, 'red')
-    expect(await answers()).toMatchObject({ v1: 'Retired', v2: [1, 2, 3, failing.v1] })
+    await expect(at2().paint(failing.v1, 'red')).rejects.toThrow(code('Upgrading'))
+    await expect(at1().insert(failing.v2)).rejects.toThrow(code('Upgrading'))
+    expect(await answers()).toEqual(everywhere)
   })
 })
 

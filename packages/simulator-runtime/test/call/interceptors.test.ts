@@ -114,13 +114,14 @@ describe('an interceptor', () => {
     expect(failed).toEqual([])
   })
 
-  it('of a past version that fails on trial changes nothing', async () => {
+  it.each([true, false])('of a past version that fails changes nothing, and stays (on trial: %s)', async isOnTrial => {
     const direct = { future: 'direct', past: 'interceptor' } as const
-    await create(registers(2, { 2: direct }), true)
+    await create(registers(2, { 2: direct }), isOnTrial)
     await object.upgrade(2)
     await expect(put(2, 'throw')).rejects.toEqual(code('Upgrading'))
-    await expect(object.call(2, 'get', ['badQuery'])).rejects.toEqual(code('Upgrading'))
-    expect(await object.call(2, 'keys', [])).toEqual([])
+    expect(await object.call(2, 'get', ['badQuery'])).toBeUndefined()
+    await put(1, 'k')
+    expect(await object.call(2, 'keys', [])).toEqual(['k'])
     expect(failed.map(each => [each.role, each.revision])).toEqual([
       ['past', 1],
       ['past', 1]

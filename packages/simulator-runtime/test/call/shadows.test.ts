@@ -229,20 +229,25 @@ describe('a shadow that fails', () => {
     expect(failed).toEqual([])
   })
 
-  it('after the commit withdraws the past simulation object, and calls to its version fail with Retired, but do not get its error', async () => {
-    await middle()
-    await put(4, 'throw@2')
-    expect(await object.call(3, 'get', ['throw@2'])).toEqual([4])
-    await expect(object.call(1, 'get', ['k'])).rejects.toEqual(code('Retired'))
-    await expect(put(2, 'k')).rejects.toMatchObject({
-      code: 'Retired',
-      message: 'version 2 is not served any more: its simulation object failed',
-      detail: { reason: 'its simulation object failed' }
-    })
-    expect(failed[0]?.cause).toContain('a shadow that throws')
-    expect((await recorded())[5]).toHaveLength(1)
-    expect(failed.map(each => [each.role, each.revision])).toEqual([['past', 2]])
-  })
+  it.each([...causes, 'opaque'])(
+    'after the commit undoes only its command, and the caller can retry (%s)',
+    async how => {
+      await middle()
+      const revision = how === 'opaque' ? 1 : 2
+      const options = { session: await object.openSession(), remainingMs: 1500 }
+      await expect(object.call(4, 'put4', [`${how}@2`, [1]], options)).rejects.toMatchObject({
+        code: 'Upgrading',
+        message: expect.stringContaining(`(version ${revision}) failed, so the command has no effect`) as unknown,
+        detail: { executed: 'no' }
+      })
+      await object.crash()
+      expect(failed).toMatchObject([{ role: 'past', revision, by: { method: 'put4' } }])
+      expect(await recorded()).toEqual({ 1: [], 2: [], 4: [], 5: [] })
+      // The same request number runs again, because no outcome was stored.
+      await object.call(4, 'put4', ['k', [1]], options)
+      expect(await object.call(1, 'keys', [])).toEqual(['k'])
+    }
+  )
 
   it('on trial rolls back the call on both sides, and the call fails with Upgrading', async () => {
     await middle(true)

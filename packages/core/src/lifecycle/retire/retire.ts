@@ -18,7 +18,8 @@ import type { Reason } from '../../reason.js'
 import { isOfOtherChannel, isSkippedHere } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { CountedPeer } from '../../roster/tally.js'
-import type { JournalEntry } from '../../state/journal-entries.js'
+import { findRetirementFault, findSimulationFault } from '../../hosting/past-failures.js'
+import type { JournalEntry, SimulationFault } from '../../state/journal-entries.js'
 
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
@@ -48,12 +49,13 @@ export function retireVersions(turn: Turn): void {
       if (need.quietLeftMs !== undefined && need.quietLeftMs > 0) wakeAtMono(turn, turn.now.monoMs + need.quietLeftMs)
       return
     }
-    retire(turn, version)
+    const fault = findSimulationFault(state, version, turn.now)
+    retire(turn, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
     state.quiet.delete(version)
   }
 }
 
-/** Retires all versions below `low` at once, because the peer can no longer answer their calls correctly. */
+/** Retires all versions below `low` at once, although callers may still need them. */
 export function retireBelow(turn: Turn, low: number, cause: Reason): void {
   const { state } = turn
   for (let version = state.lowest; version < low; version++) {
@@ -61,6 +63,20 @@ export function retireBelow(turn: Turn, low: number, cause: Reason): void {
     if (!state.versions.has(version)) state.versions.set(version, newProgress(version, 'committed', turn.now.wallMs))
     retire(turn, version, cause)
   }
+}
+
+/** Retires a version and all older ones for the operator. If a failure has already ended one of them, the status stops reporting that. */
+export function retireByOrder(turn: Turn, newest: number): void {
+  const { state, entries } = turn
+  const reason: Reason = { code: 'operator', words: 'the operator has retired it' }
+  for (const progress of state.versions.values()) {
+    const { version, phase } = progress
+    if (version > newest || findRetirementFault(state, version) === undefined) continue
+    progress.cause = progress.reason = reason
+    const chainId = chainIdPrefix(state.log, version) ?? ''
+    entries.push({ type: 'phase', version, chainId, phase, cause: reason.words, reason })
+  }
+  retireBelow(turn, Math.min(newest + 1, floorOf(state)), reason)
 }
 
 /** A version that this peer has skipped keeps its phase, so that no revert returns to it. */
@@ -282,6 +298,15 @@ export function noteUse(turn: Turn, version: number): void {
   if (quiet.writtenMs > quiet.writtenFromMs) write(turn, version, quiet)
 }
 
+/** Records a failure of this version's simulation object. Callers retry, so the same code causes at most one journal entry per hour. */
+export function recordSimulationFault(turn: Turn, version: number, fault: SimulationFault): void {
+  const last = lastUseOf(turn.state, version)
+  if (last.fault?.bundle === fault.bundle && Math.abs(fault.atMs - last.fault.atMs) < quietWriteEveryMs) return
+  const quiet = { ...last, fault }
+  turn.state.quiet.set(version, quiet)
+  write(turn, version, quiet)
+}
+
 /** Once an hour, records in the journal how long a version has been unused. */
 function recordUnusedTime(turn: Turn, version: number): void {
   const { state, now } = turn
@@ -304,7 +329,7 @@ export function unusedTimeEntry(state: Readonly<PeerState>, version: number, qui
     version,
     chainId: chainIdPrefix(state.log, version) ?? '',
     quietMs: Math.max(0, Math.round(quiet.writtenMs - quiet.writtenFromMs)),
-    ...defined({ usedAtMs: quiet.usedAtMs })
+    ...defined({ usedAtMs: quiet.usedAtMs, fault: quiet.fault })
   }
 }
 
@@ -315,5 +340,6 @@ export function replayUnusedTime(
   monoMs: number
 ): void {
   const fromMs = monoMs - entry.quietMs
-  state.quiet.set(entry.version, { fromMs, usedAtMs: entry.usedAtMs, writtenMs: monoMs, writtenFromMs: fromMs })
+  const { version, usedAtMs, fault } = entry
+  state.quiet.set(version, { fromMs, usedAtMs, fault, writtenMs: monoMs, writtenFromMs: fromMs })
 }

@@ -50,7 +50,7 @@ import type {
   TrustDocuments
 } from '../schema/control-types.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
-import { assertKnown, operate } from '../../engine/operator-commands.js'
+import { assertKnown, operate, retireVersion } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
 import { assertKnownToPrevious } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
@@ -280,6 +280,11 @@ export class PeerController {
   /** Rolls back a version that is on trial, and holds it. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
   async rollBack(version: number): Promise<void> {
     await operate(this.#init.engine, 'rollBack', version)
+  }
+
+  /** Stops serving a version and all older ones for good. @throws InstarError `BadInput` if the peer runs it or can roll back to it */
+  retire(version: number, isDryRun = false): Promise<void> {
+    return retireVersion(this.#init.engine, version, isDryRun)
   }
 
   /**

@@ -43,6 +43,7 @@ export const components = {
   DeadLetterRetry: deadLetterRetrySchema,
   DeadLettersRetried: deadLettersRetriedSchema,
   Trial: requests.trialSchema,
+  Retirement: requests.retirementSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
   Rehearsal: requests.rehearsalSchema,
   GarbageRequest: requests.garbageRequestSchema,

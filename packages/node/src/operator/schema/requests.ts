@@ -19,6 +19,11 @@ export const approvalSchema = z.object({
 
 export const trialSchema = z.object({ version })
 
+export const retirementSchema = z.object({
+  version,
+  dryRun: z.boolean().optional().describe('Only check that the version can be retired.')
+})
+
 export const holdTargetSchema = z.object({
   version: version.optional().describe('Absent: all versions.')
 })

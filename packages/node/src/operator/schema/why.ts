@@ -86,7 +86,7 @@ const faultReasonSchema = z.object({
   kind: z
     .string()
     .describe(
-      'The error code for the callers, `Withdrawn`, or how the host ended: `HostStalled`, `OutOfMemory`, `HostCrashed`.'
+      'The error code for the callers, `SimulationFailed`, `Withdrawn`, or how the host ended: `HostStalled`, `OutOfMemory`, `HostCrashed`.'
     ),
   count: z.int().min(1).describe('How often this has happened since the start of the peer.'),
   last: z.iso.datetime(),

@@ -55,6 +55,7 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   collectGarbage: ['/v1/gc', { dryRun: true }, 'gc true'],
   approve: ['/v1/approve', { version: 2 }, 'approve 2'],
   hold: ['/v1/hold', {}, 'hold all'],
+  retire: ['/v1/retire', { version: 1 }, 'retire 1'],
   rollBack: ['/v1/roll-back', { version: 2 }, 'rollBack 2'],
   resume: ['/v1/resume', { version: 2 }, 'resume 2'],
   policy: ['/v1/policy', undefined, 'policy'],

@@ -247,6 +247,7 @@ export function createFakePeerControl(): FakePeerControl {
       note(`changePolicy ${JSON.stringify(change)}`)
       return [{ rule: 'highestVersion', from: 'operator' }]
     },
+    retire: async version => note(`retire ${version}`),
     rollBack: async version => note(`rollBack ${version}`),
     async submit({ documents, descriptor }) {
       note(`submit ${documents.map(each => each.byteLength).join('+')} descriptor ${descriptor?.byteLength ?? 'none'}`)

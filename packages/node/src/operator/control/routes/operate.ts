@@ -160,6 +160,15 @@ export const operateRoutes: readonly ControlRoute[] = [
   }),
   defineRoute({
     method: 'POST',
+    path: '/v1/retire',
+    name: 'retire',
+    summary: 'Stop serving an old version and all older ones at this peer, even if callers still use them.',
+    body: 'Retirement',
+    answer: 'Done',
+    handle: (control, { body }) => control.retire(body.version, body.dryRun).then(() => done)
+  }),
+  defineRoute({
+    method: 'POST',
     path: '/v1/rehearsals',
     name: 'rehearse',
     summary:

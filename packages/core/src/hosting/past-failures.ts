@@ -1,0 +1,31 @@
+// A past simulation object can fail in a call after its upgrade is committed. That call has no effect, and the old version stays in
+// service (R8). The peer remembers the failure, so that the status reports it and the trial of a repair is not blamed for it.
+
+import type { Now } from '../now.js'
+import { floorOf } from '../state/history.js'
+import type { SimulationFault } from '../state/journal-entries.js'
+import type { PeerState } from '../state/state.js'
+import { classAt } from '../version-log/version-log.js'
+
+/** One slow response of another service can cause a failure, so the peer forgets a failure that does not repeat within this time. */
+const rememberedMs = 86_400_000
+
+/** Returns the last failure of an old version's simulation object, unless that failure is old, or mended code is committed. */
+export function findSimulationFault(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now
+): SimulationFault | undefined {
+  const { log, lineage, host, running, lowest } = state
+  const fault = state.quiet.get(version)?.fault
+  if (fault === undefined || lineage === undefined || version < lowest || version >= running) return undefined
+  const { revision } = classAt(log, lineage, version)
+  const isReplaced = host.plan?.past.every(each => each.revision !== revision || each.bundle !== fault.bundle) === true
+  return (isReplaced && floorOf(state) === running) || now.wallMs - fault.atMs >= rememberedMs ? undefined : fault
+}
+
+/** Returns the failure with which a version was retired, until the operator has acknowledged it. */
+export function findRetirementFault({ versions }: Readonly<PeerState>, version: number) {
+  const { phase, cause } = versions.get(version) ?? {}
+  return phase === 'retired' && cause?.code === 'retiredAfterFailure' ? cause : undefined
+}
