@@ -197,7 +197,9 @@ export async function startFakePeer(
       fake.asked.push(`policy ${JSON.stringify(change)}`)
       return fake.policy()
     },
-    retire: async (version, isDryRun) => void (isDryRun || fake.asked.push(`retire ${version}`)),
+    async retire(version, isDryRun) {
+      if (!isDryRun) fake.asked.push(`retire ${version}`)
+    },
     rollBack: async version => void fake.asked.push(`rollBack ${version}`),
     async submit(submission) {
       const all = [...submission.documents, ...(submission.descriptor === undefined ? [] : [submission.descriptor])]

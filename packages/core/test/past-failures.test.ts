@@ -17,19 +17,19 @@ function start({ quietMs = 7 * dayMs, compact = false } = {}, third: Partial<Cla
     simulation,
     peer,
     problems: (laterMs = 0) => problemsHere(peer.state, { ...peer.now, wallMs: peer.now.wallMs + laterMs }),
-    fail(revision = 1, called = 2) {
+    fail: (revision = 1, called = 2) => {
       const [cause, by] = [toReason('simulation', '$add threw'), { caller: 'ada', revision: called, method: 'add' }]
       for (let i = 0; i < 3; i++)
         peer.input({ fact: 'simulationFailed', plan: peer.state.host.plan!.plan, revision, cause, by })
     },
-    restart() {
+    restart: () => {
       for (let i = 0; i < 2; i++) {
         peer.kill()
         peer.boot()
         settle()
       }
     },
-    beginTrial() {
+    beginTrial: () => {
       peer.input({ fact: 'operator', word: 'resume', version: 3 })
       simulation.run(() => phaseOf(peer, 3) === 'trial')
     }

@@ -24,7 +24,7 @@ export const capabilities = [
   'repeatedEffects'
 ] as const
 
-/** See {@link capabilities}. */
+/** An ability that a bundle needs from its host. */
 export type Capability = (typeof capabilities)[number]
 
 /** Whether a release comes after another one. False if either text is not a release. */

@@ -17,12 +17,9 @@ import { createTestObject, type TestObjectInit } from '../../src/testing/index.j
 
 const action = command(z.tuple([]), z.void())
 const methods = { draw: action, drawTwice: action, notify: action, list: query(z.tuple([]), z.array(z.string())) }
-const [first, second, third] = [
-  defineContract('First', methods),
-  defineContract('Second', methods),
-  defineContract('Third', methods)
-]
-const undeclared = defineContract('Other', methods)
+const createContract = (name: string) => defineContract(name, methods)
+const [first, second, third] = [createContract('First'), createContract('Second'), createContract('Third')]
+const undeclared = createContract('Other')
 
 /** Returns a class that is also its own twin. */
 function createClass(contract: typeof first) {
