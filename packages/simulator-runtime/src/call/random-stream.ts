@@ -1,24 +1,26 @@
-import { createCipheriv, hash, type Cipheriv } from 'node:crypto'
+import { hash, randomBytes } from 'node:crypto'
 import type { ObjectContext } from '../definition/context.js'
 
-/** The size of a seed. */
-export const seedBytes = 32
+const seedBytes = 32
 /** The limit of one draw is that of the Web Crypto API. */
 const drawBytesMax = 65_536
-/** Each call of the cipher is expensive, so the stream computes at least this many bytes at once. */
-const blockBytes = 256
+const blockBytes = 64
+/** Holds the seed and the counter of one block. It lies outside Node's pool, which other buffers expose. */
+const hashInput = Buffer.alloc(seedBytes + 4)
 
-/** A cryptographic stream of random values: the key stream of AES-256 in counter mode. The values reveal nothing about the seed. */
+/**
+ * A cryptographic stream of random values, which reveal nothing about the seed. Each block is the SHA-512 hash of the seed and a counter
+ * (MGF1, RFC 8017). Creating a cipher instead would take much longer than a short request.
+ */
 export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes' | 'randomUUID'> {
-  readonly #cipher: Cipheriv
-  #unread: Buffer = Buffer.alloc(0)
-  #offset = 0
+  readonly #seed: Uint8Array
+  #offset: number
+  #block: Buffer | undefined
 
   /** @param offset the number of bytes to skip */
   constructor(seed: Uint8Array, offset = 0) {
-    // Each request has its own key, so the counter can begin at zero.
-    this.#cipher = createCipheriv('aes-256-ctr', seed, Buffer.alloc(16))
-    this.#take(offset)
+    this.#seed = seed
+    this.#offset = offset
   }
 
   /** The number of bytes that were drawn or skipped. */
@@ -34,10 +36,7 @@ export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes
   randomBytes(size: number): Buffer {
     if (!Number.isInteger(size) || size < 0 || size > drawBytesMax)
       throw new RangeError(`ctx.randomBytes got the size ${size}: pass a whole number from 0 to ${drawBytesMax}`)
-    // The result needs its own memory, or its `buffer` would expose other draws.
-    const bytes = Buffer.alloc(size)
-    bytes.set(this.#take(size))
-    return bytes
+    return this.#take(size)
   }
 
   randomUUID(): string {
@@ -49,13 +48,32 @@ export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes
   }
 
   #take(size: number): Buffer {
-    if (this.#unread.length < size)
-      this.#unread = Buffer.concat([this.#unread, this.#cipher.update(Buffer.alloc(Math.max(size, blockBytes)))])
-    const taken = this.#unread.subarray(0, size)
-    this.#unread = this.#unread.subarray(size)
-    this.#offset += size
-    return taken
+    // The result needs its own memory, or its `buffer` would expose other draws.
+    const bytes = Buffer.alloc(size)
+    for (let i = 0; i < size; i++, this.#offset++) {
+      const index = this.#offset % blockBytes
+      if (this.#block === undefined || index === 0) this.#block = this.#computeBlock()
+      bytes[i] = this.#block.readUInt8(index)
+    }
+    return bytes
   }
+
+  #computeBlock(): Buffer {
+    hashInput.set(this.#seed)
+    hashInput.writeUInt32BE(Math.floor(this.#offset / blockBytes), seedBytes)
+    return hash('sha512', hashInput, 'buffer')
+  }
+}
+
+/** Each call of the system's generator is expensive, so one call creates many seeds. */
+let unusedSeeds: Buffer = Buffer.alloc(0)
+
+/** Returns a new secret seed of 256 bits. */
+export function createSecretSeed(): Uint8Array {
+  if (unusedSeeds.length === 0) unusedSeeds = randomBytes(128 * seedBytes)
+  const seed = unusedSeeds.subarray(0, seedBytes)
+  unusedSeeds = unusedSeeds.subarray(seedBytes)
+  return seed
 }
 
 /** Turns a number into a seed, so that a test can repeat its random values. Such a seed is not secret. */

@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto'
 import { CallError } from '@instar/core'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { deadlineExceeded, upgrading } from '../code/failures.js'
@@ -14,7 +13,7 @@ import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
 import { Moment } from './context.js'
 import type { Arguments } from './dispatch.js'
-import { seedBytes } from './random-stream.js'
+import { createSecretSeed } from './random-stream.js'
 import type { ScopeInit } from './scope.js'
 
 export interface Serving {
@@ -69,10 +68,6 @@ export class Requests {
       simulationMsMax: this.limits.simulationMsMax
     }
   }
-}
-
-function createSecretSeed(): Uint8Array {
-  return randomBytes(seedBytes)
 }
 
 /** What a query, a command and a flow all need in order to run. */

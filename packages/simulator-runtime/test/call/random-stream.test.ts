@@ -1,10 +1,15 @@
 import { expect, it } from 'vitest'
-import { RandomStream, toTestSeed } from '../../src/call/random-stream.js'
+import { createSecretSeed, RandomStream, toTestSeed } from '../../src/call/random-stream.js'
 
 const create = (offset?: number) => new RandomStream(toTestSeed(1), offset)
 
-it('is the key stream of AES-256', () => {
-  expect(new RandomStream(new Uint8Array(32)).randomBytes(16).toString('hex')).toBe('dc95c078a2408989ad48a21492842087')
+it('hashes the seed and the number of the block with SHA-512', () => {
+  expect(new RandomStream(Buffer.alloc(32, 7), 64).randomBytes(8).toString('hex')).toBe('e4576e8d842fc7c0')
+})
+
+it('gets a new secret seed of 256 bits each time', () => {
+  const seeds = Array.from({ length: 300 }, () => Buffer.from(createSecretSeed()).toString('hex'))
+  expect(new Set(seeds.filter(each => each.length === 64)).size).toBe(300)
 })
 
 it('gives the same bytes in pieces, at once and from an offset', () => {
