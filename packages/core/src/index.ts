@@ -92,6 +92,8 @@ export {
   losesLengthMax,
   descriptorHash,
   encodeDescriptor,
+  addsLengthMax,
+  isExtension,
   isOnSameState,
   parseDescriptor,
   parseDescriptorOrOutline,
@@ -384,7 +386,14 @@ export {
 } from './version-log/version-log.js'
 export { keptForMember, previewCleanUp, whyNotCleaned, whyNotRestored, type Staying } from './lifecycle/retire/clean.js'
 export { refusedVersion, currentAndPendingUpgrades } from './hosting/programs.js'
-export { isRevertible, isRevertibleToSnapshot, lacksUpgrade, layoutOf } from './version-log/layout.js'
+export {
+  isRevertible,
+  isRevertibleTo,
+  isRevertibleToSnapshot,
+  lacksUpgrade,
+  layoutOf,
+  sharesState
+} from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'

@@ -84,6 +84,12 @@ export const asPatch: Partial<ClassUpgrade> = {
   ...{ transform: 'none', back: 'exact' }
 }
 
+/** Turns a class upgrade into an extension of version 1's class. */
+export const asExtension: Partial<ClassUpgrade> = {
+  ...asPatch,
+  ...{ compatible: false, adds: 'the method has', future: 'direct', past: 'direct' }
+}
+
 /** Creates the class `Gateway` in version 1, or else a patch of it. It calls the contract that `Counter` has at version `called`. */
 export function gateway(version: number, called: number): ClassUpgrade {
   return classUpgrade(version, {

@@ -700,7 +700,8 @@ export class SimulatedPeer {
     }
     // A rollback from a twin upgrade reuses the host process, whereas a rollback from a patch starts a new process. The contract revision
     // tells the two apart, because a patch does not change it.
-    const isBackFromTwin = plan.rollBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
+    const isBackFromTwin =
+      plan.rollBack === 'exact' && !plan.undoneExtensions && plan.object.revision !== this.disk.meta?.revision
     const isTakenOver = purpose === 'commit' || isBackFromTwin || plan.steps.some(step => step.transform === 'mapping')
     const stages: SwitchStage[] = isTakenOver
       ? ['activated']

@@ -29,6 +29,9 @@ export const descriptorBytesMax = 64 * 1024
 /** The maximum length of the `loses` field. */
 export const losesLengthMax = 300
 
+/** The maximum length of the `adds` field. */
+export const addsLengthMax = 400
+
 /** The contracts that some code declares in `calls`, in the same order. Each is named by a version at which its class has that contract. */
 const callsSchema = z
   .array(z.strictObject({ className, version: versionNumber }))
@@ -107,6 +110,11 @@ const classUpgradeSchema = z.strictObject({
    */
   compatible: z.boolean(),
   /**
+   * Present if the upgrade is an extension, whose contract only adds to the old one. The text lists the additions. The module is a plain
+   * class that keeps the state, and the host derives both simulation objects (§7).
+   */
+  adds: z.string().min(1).max(addsLengthMax).optional(),
+  /**
    * `future` is the kind of simulation object that serves the new version before the upgrade. `past` is the kind that serves the old
    * version afterwards (R11). If both are omitted, a peer serves only the version that it runs.
    */
@@ -131,8 +139,8 @@ const classUpgradeSchema = z.strictObject({
   /**
    * How a peer can roll back from a trial, and what it loses (§8):
    *
-   * - `exact`: only data that the old version cannot store is lost. This needs an upgrade that keeps both states up to date (a twin), or
-   *   a compatible upgrade without a transform.
+   * - `exact`: only data that the old version cannot store is lost. This needs an upgrade that keeps both states up to date (a twin), an
+   *   extension, or a compatible upgrade without a transform.
    * - `transform`: the upgrade's reverse transform rebuilds the old state. `loses` describes the lost data.
    * - `copy`: the state from before the upgrade is restored. Changes during the trial are lost.
    * - `none`: the peer cannot roll back.
@@ -327,6 +335,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
         flawOfMigrations(each, version) ??
         flawOfSteps(each, descriptor) ??
         flawOfTwin(each) ??
+        flawOfExtension(each) ??
         flawOfExact(each) ??
         flawOfBack(each) ??
         flawOfSoak(each) ??
@@ -423,9 +432,17 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
   return undefined
 }
 
+function flawOfExtension(upgrade: ClassUpgrade): string | undefined {
+  const { oldClass, newClass, compatible, future, past, transform, back } = upgrade
+  const isDerived = !compatible && future === 'direct' && past === 'direct'
+  if (!isExtension(upgrade) || (isDerived && oldClass === newClass && transform === 'none' && back !== 'transform'))
+    return undefined
+  return `the upgrade to ${newClass} is an extension, so it needs the same class, a new contract, two direct simulation objects and no transform`
+}
+
 /**
  * Checks that a lossless rollback (`back: 'exact'`) is possible, which requires the old version's state to stay up to date. Only twin
- * upgrades and compatible upgrades without a transform keep it up to date (§8).
+ * upgrades, extensions and compatible upgrades without a transform keep it up to date (§8).
  */
 function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
   const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && isOnSameState(upgrade))
@@ -433,9 +450,14 @@ function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): st
   return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot roll back exactly`
 }
 
-/** Whether the old and the new class of an upgrade share the same state. Always true for a patch. */
-export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'compatible' | 'transform'>): boolean {
-  return compatible && transform === 'none'
+/** Whether an upgrade is a plain class whose contract only adds to the old one. */
+export function isExtension({ adds }: Pick<ClassUpgrade, 'adds'>): boolean {
+  return adds !== undefined
+}
+
+/** Whether the old and the new class of an upgrade share the same state. Always true for a patch and for an extension. */
+export function isOnSameState(upgrade: Pick<ClassUpgrade, 'compatible' | 'adds' | 'transform'>): boolean {
+  return (upgrade.compatible || isExtension(upgrade)) && upgrade.transform === 'none'
 }
 
 /**
@@ -448,8 +470,9 @@ export function isSkippable(upgrade: ClassUpgrade): boolean {
 
 /** Whether a peer may leave out an upgrade that is bad for it (R4). Unlike `isSkippable`, this can hold for a program too. */
 export function canBeSkipped(upgrade: ClassUpgrade): boolean {
-  const { oldClass, newClass, simulations } = upgrade
-  return isOnSameState(upgrade) && oldClass === newClass && simulations === undefined && !traitsOf(upgrade).isReplicated
+  const { oldClass, newClass, simulations, compatible } = upgrade
+  const isPatch = compatible && isOnSameState(upgrade) && oldClass === newClass
+  return isPatch && simulations === undefined && !traitsOf(upgrade).isReplicated
 }
 
 /** Whether an upgrade can start before skipped versions. A program's transforms expect the files as the release before it has left them. */

@@ -20,6 +20,11 @@ export interface UpgradeWords {
   readonly health: string
 }
 
+interface VersionNames {
+  readonly old: string
+  readonly new: string
+}
+
 /**
  * Describes a class upgrade to signers and operators.
  *
@@ -29,6 +34,7 @@ export function upgradeWords(
   upgrade: Pick<
     ClassUpgrade,
     | 'compatible'
+    | 'adds'
     | 'future'
     | 'past'
     | 'transform'
@@ -40,12 +46,12 @@ export function upgradeWords(
     | 'health'
     | 'program'
   >,
-  names: { readonly old: string; readonly new: string }
+  names: VersionNames
 ): UpgradeWords {
-  const { compatible, future, past, back, loses } = upgrade
+  const { compatible, adds, future, past, back, loses } = upgrade
   const { isReplicated, convertsState, takesSnapshot } = traitsOf(upgrade)
   const condition = back === 'exact' && convertsState ? (isReplicated ? replicatedWords : roundTripWords) : ''
-  const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
+  const rollback = back === 'exact' && !compatible ? exactBackWords(adds, names) : backWords[back]
   const queued = back === 'exact' && upgrade.program === undefined ? queuedCallWords : ''
   const coverage = takesSnapshot && back !== 'none' ? `; the snapshot ${coverageWords(upgrade.program ?? {})}` : ''
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
@@ -54,11 +60,19 @@ export function upgradeWords(
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
+    ...(adds !== undefined && extensionWords(adds, names)),
     state: overlapWords(upgrade, names.new) ?? `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
     back:
       overlapBackWords(upgrade) ??
       (loses === undefined ? rollback + condition + queued : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
     health: healthWords(upgrade)
+  }
+}
+
+function extensionWords(adds: string, names: VersionNames): Pick<UpgradeWords, 'before' | 'after'> {
+  return {
+    before: `${names.new} is an extension: the old code answers its calls, but disallows those that need ${adds}`,
+    after: `${names.old} is served by the new code, and its callers get results without the added fields`
   }
 }
 
@@ -125,8 +139,10 @@ const queuedCallWords = '; a queued call that its receiver cannot run becomes a 
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
-/** A twin's rollback keeps the old state, which is up to date, and sets the new state aside. */
-function twinBackWords(names: { readonly old: string; readonly new: string }): string {
+/** A twin's rollback keeps the old state, which is up to date, and sets the new state aside. An extension has only one state. */
+function exactBackWords(adds: string | undefined, names: VersionNames): string {
+  if (adds !== undefined)
+    return `exact: all stored data is kept, but the service LOSES ${adds}; ${names.old} may refuse or overwrite stored values that it does not know`
   return `exact: ${names.old} keeps the effects of every acknowledged call; data that only ${names.new} can store is SET ASIDE for the operator`
 }
 

@@ -27,6 +27,8 @@ export interface HostPlan {
   readonly steps: readonly UpgradeStep[]
   /** How the host rolls the state back when it starts. Set if the stored state was written by a newer version than this plan runs. */
   readonly rollBack: Rollback['by'] | undefined
+  /** The ids of the contracts that an exact rollback of extensions takes back. The old class then gets the object's state. */
+  readonly undoneExtensions?: readonly string[]
   /**
    * The rollback steps, newest first. Set only with `rollBack: 'transform'`. The host skips steps that are already undone in the stored
    * state.
@@ -55,7 +57,7 @@ interface Patience {
  *
  * - `copy`: the host restores the saved state of version `to` (`StateMeta.before`).
  * - `exact`: the old class stays loaded and takes over without loss. After a twin upgrade, the old class has its own state. After a
- *   compatible upgrade, both classes share one state.
+ *   compatible upgrade or an extension, both classes share one state.
  * - `transform`: the host runs the reverse transform in the object's module.
  */
 export type Rollback =
@@ -65,6 +67,8 @@ export type Rollback =
       readonly object: ObjectPlan
       /** Set if a patch repairs the old code. The host does not load that code, because even its import may crash the process. */
       readonly isRepaired?: true
+      /** Set if the old class gets the object's state although the contract has grown since. */
+      readonly isExtended?: true
     }
   | { readonly by: 'transform' }
 
@@ -80,6 +84,8 @@ export interface CalledContract {
 interface CallingCode extends CodeRef {
   /** The id of the contract that this code serves. */
   readonly contractId?: string
+  /** Set if an extension has brought that contract. The code may then name the contracts that it extends, without declaring them. */
+  readonly isExtension?: true
   /** One entry for each contract that the code declares in `calls`, in the same order. */
   readonly calls?: readonly CalledContract[]
 }
@@ -109,6 +115,8 @@ export interface SimulationPlan extends CallingCode {
   readonly model: SimulationModel
   /** The place of the upgrade in the `simulations` of the module's class. Absent if the module itself is the upgrade. */
   readonly index?: number
+  /** Set if the host derives the simulation object of an extension. The module then only supplies the served contract. */
+  readonly isDerived?: true
 }
 
 export interface UpgradeStep extends CodeRef {

@@ -1,7 +1,13 @@
 import { traitsOf } from '../traits.js'
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
-import { isOnSameState, isSkippable, type ClassUpgrade, hasOwnMigration } from '../descriptor/descriptor.js'
+import {
+  isExtension,
+  isOnSameState,
+  isSkippable,
+  type ClassUpgrade,
+  hasOwnMigration
+} from '../descriptor/descriptor.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -26,6 +32,7 @@ import {
 } from '../version-log/version-log.js'
 import { rollbackTargetOf } from '../state/history.js'
 import { snapshotRevertOf } from '../state/stop.js'
+import { findExtendedCode, planExactRollback } from './extensions.js'
 import { isLeftOut } from './probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'
@@ -203,9 +210,13 @@ function contractsOf(
   lineage: Lineage,
   revision: number,
   { version, calls }: { readonly version: number } & Pick<ClassUpgrade, 'calls'>
-): Pick<ObjectPlan, 'contractId' | 'calls'> {
+): Pick<ObjectPlan, 'contractId' | 'isExtension' | 'calls'> {
+  const { className } = classAt(log, lineage, revision)
+  // A repair has one class upgrade for each source version, and its code must work alike after all of them.
+  const upgrades = entryOf(log, revision).descriptor.classes.filter(each => each.newClass === className)
   return defined({
     contractId: contractIdAt(log, lineage, revision),
+    isExtension: upgrades.some(isExtension) || undefined,
     calls: calls?.map(called => {
       const contractId = contractIdOf(log, called)
       const own = upgradePathTo(log, lineage, version).findLast(each => contractIdAt(log, lineage, each) === contractId)
@@ -214,10 +225,15 @@ function contractsOf(
   })
 }
 
-function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'rollBack' | 'reverse'> {
+function rollbackFrom(
+  state: PeerState,
+  lineage: Lineage,
+  to: ClassAt
+): Pick<HostPlan, 'rollBack' | 'reverse' | 'undoneExtensions'> {
   const from = classAt(state.log, lineage, state.running)
   const back = effectiveBack(state, from.codeVersion, from.upgrade)
   if (back === 'none') return { rollBack: undefined }
+  if (back === 'exact') return planExactRollback(state, from.codeVersion, to.codeVersion)
   return back === 'transform' ? { rollBack: back, reverse: [reverseStep(state, from, to)] } : { rollBack: back }
 }
 
@@ -256,10 +272,11 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
   const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
   const isRepaired = isPatchOfBadCode(state, codeVersion) || undefined
-  return { by: 'exact', object: objectPlan(state, lineage, before), ...defined({ isRepaired }) }
+  const isExtended = planExactRollback(state, codeVersion, before.codeVersion).undoneExtensions && true
+  return { by: 'exact', object: objectPlan(state, lineage, before), ...defined({ isRepaired, isExtended }) }
 }
 
-/** Whether the version is a patch here, and supersedes the code that it replaces. */
+/** Whether the version is a patch or an extension here, and supersedes the code that it replaces. */
 export function isPatchOfBadCode(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && upgradeAt(log, lineage, version)
@@ -272,11 +289,14 @@ function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPl
   return pastChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
     const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
     const code = pastCodeOf(state.log, lineage, goal.object, { version, upgrade })
+    const isDerived = isExtension(upgrade) && code.version === version
+    const { bundle, entry } = isDerived ? findExtendedCode(state, lineage, version) : code
     return {
       revision,
       model: upgrade.past,
-      bundle: code.bundle,
-      entry: code.entry,
+      bundle,
+      entry,
+      ...(isDerived && { isDerived }),
       ...contractsOf(state, lineage, revision, code),
       ...defined({ index: code.index, className: traitsOf(upgrade).hasOwnRelease ? upgrade.oldClass : undefined })
     }
@@ -289,6 +309,7 @@ function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): Simulation
     model: upgrade.future,
     bundle: upgrade.bundle,
     entry: upgrade.entry,
+    ...(isExtension(upgrade) && { isDerived: true }),
     ...contractsOf(state, lineage, version, { version, calls: upgrade.simulationCalls })
   }))
 }

@@ -1,6 +1,6 @@
 import { defined } from '../primitives/defined.js'
 import { hasContainers } from '../descriptor/container.js'
-import type { ClassUpgrade } from '../descriptor/descriptor.js'
+import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import {
   bundleForPlatform,
   bundlesOfProgram,
@@ -18,6 +18,7 @@ import { isStopped } from '../phase.js'
 import { removedFeatureAt } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
 import { includedMigrations, migrationAt } from '../version-log/channels.js'
+import { findExtendedCode } from './extensions.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 import { stepPlanOf } from '../state/step-record.js'
 
@@ -102,12 +103,21 @@ function earlierCodeOf(state: Readonly<PeerState>, upgrade: ClassUpgrade): Class
     .map(each => releaseAt(log, lineage, each))
 }
 
+/** Returns the bundle with the old contract, if the class upgrade is an extension that this peer has yet to install. */
+function findExtendedBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string[] {
+  const { log, lineage, running } = state
+  if (lineage === undefined || !isExtension(upgrade)) return []
+  const version = log.slice(running).find(each => each.descriptor.classes.includes(upgrade))?.version
+  return version === undefined ? [] : [findExtendedCode(state, lineage, version).bundle]
+}
+
 /** Returns the bundles that this peer needs for a class upgrade and its migrations: modules, and files for this platform. */
 export function bundlesToRun(state: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
-  return [upgrade, ...earlierCodeOf(state, upgrade)].flatMap(each => {
+  const bundles = [upgrade, ...earlierCodeOf(state, upgrade)].flatMap(each => {
     const { program } = codeOf(state.config, each)
     return program === undefined ? [each.bundle] : [each.bundle, ...bundlesOfProgram(program)]
   })
+  return [...bundles, ...findExtendedBundle(state, upgrade)]
 }
 
 /** Returns a bundle of a class upgrade that this peer has tried to fetch in vain, if there is one. */

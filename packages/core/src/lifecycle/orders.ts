@@ -1,3 +1,4 @@
+import { baseOf } from '../descriptor/source-versions.js'
 import { chainIdPrefix, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
 import { resumeMarksOf } from '../gates/count.js'
@@ -32,7 +33,7 @@ import { lacksApproval, policyGate } from '../gates/schedule-gate.js'
 import { askForSlot } from '../gates/limit-gate.js'
 import { trustGate } from '../gates/trust-gate.js'
 import { lowestServable } from '../host-plan/servable.js'
-import { isRevertible } from '../version-log/layout.js'
+import { isRevertibleTo } from '../version-log/layout.js'
 import { nextVersion } from '../hosting/goal.js'
 import { retireBelow } from './retire/retire.js'
 import { inSentence, type Reason } from '../reason.js'
@@ -235,11 +236,12 @@ function maybeRevert(turn: Turn, repair: number): void {
   const upgrade = upgradeAt(log, lineage, running)
   const target = rollbackTargetOf(state, running)
   if (removedFeatureAt(state, running, target) !== undefined) return
+  const base = baseOf(entryOf(log, repair).descriptor, lineage.channel)
   const toSnapshot = snapshotRevertOf(state, repair)
   if (toSnapshot !== undefined) {
     // A program that never starts has no host that lists its snapshots. The rollback itself then looks for the snapshot.
     if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? crashLoopOf(state, now.monoMs) !== undefined)) return
-  } else if (upgrade === undefined || !isRevertible(upgrade)) return
+  } else if (upgrade === undefined || !isRevertibleTo(log, upgrade, running, base)) return
   // A retired twin has missed commands.
   if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = askForSlot(turn, 'restart')

@@ -1,5 +1,5 @@
 import { traitsOf } from '../traits.js'
-import { isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
+import { isExtension, isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
 import { classAt, classesAt, entryOf, findLineage, upgradeAt, type Lineage, type VersionLog } from './version-log.js'
 
@@ -8,18 +8,39 @@ import { classAt, classesAt, entryOf, findLineage, upgradeAt, type Lineage, type
  * with the same result have the same contract, and each can run on the other's state.
  */
 export function layoutOf(log: VersionLog, className: string, version: number): number | undefined {
+  return findOrigin(log, className, version, keepsLayout)
+}
+
+/** Whether only patches and extensions of a class lie between two versions. Each can then run on the other's state. */
+export function sharesState(log: VersionLog, className: string, a: number, b: number): boolean {
+  const keepsState = (each: ClassUpgrade): boolean => keepsLayout(each) || isRevertibleExtension(each)
+  return findOrigin(log, className, a, keepsState) === findOrigin(log, className, b, keepsState)
+}
+
+/** Follows the upgrades that `isPassed` accepts back from a version, and returns the version at which they begin. */
+function findOrigin(
+  log: VersionLog,
+  className: string,
+  version: number,
+  isPassed: (upgrade: ClassUpgrade) => boolean
+): number | undefined {
   const lineage = classesAt(log, version).has(className) ? findLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
   const { codeVersion } = classAt(log, lineage, version)
   const sourceVersions = entryOf(log, codeVersion)
-    .descriptor.classes.filter(each => each.newClass === className && each.oldClass === className && keepsLayout(each))
+    .descriptor.classes.filter(each => each.newClass === className && each.oldClass === className && isPassed(each))
     .map(each => sourceVersionOf(each, codeVersion))
-  return sourceVersions.length === 0 ? codeVersion : layoutOf(log, className, Math.min(...sourceVersions))
+  return sourceVersions.length === 0 ? codeVersion : findOrigin(log, className, Math.min(...sourceVersions), isPassed)
 }
 
 /** Many programs convert their files when they start. So a program keeps its layout only if its author has declared `--back exact`. */
 function keepsLayout(upgrade: ClassUpgrade): boolean {
-  return isOnSameState(upgrade) && (!traitsOf(upgrade).convertsState || upgrade.back === 'exact')
+  return upgrade.compatible && isOnSameState(upgrade) && (!traitsOf(upgrade).convertsState || upgrade.back === 'exact')
+}
+
+/** The exact rollback of a program can fall back to its snapshot, which would lose the writes since the upgrade. */
+function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
+  return isExtension(upgrade) && upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
 }
 
 /** Whether an object that runs version `running` needs an upgrade to `repair`, but the repair has none for it (§4). */
@@ -32,9 +53,16 @@ export function lacksUpgrade(log: VersionLog, lineage: Lineage, running: number,
   return isChangedByRepair || supersedes.includes(classAt(log, own, running).codeVersion)
 }
 
-/** Whether a peer can return to the old layout with its current data even after the commit: by a reverse transform, or with a twin. */
-export function isRevertible({ back, past }: ClassUpgrade): boolean {
-  return back === 'transform' || (back === 'exact' && past === 'twin')
+/** Whether a peer can return to the old layout with its current data even after the commit: by a reverse transform, with a twin, or from an extension. */
+export function isRevertible(upgrade: ClassUpgrade): boolean {
+  const { back, past } = upgrade
+  return back === 'transform' || (back === 'exact' && past === 'twin') || isRevertibleExtension(upgrade)
+}
+
+/** Whether a revert to version `base` rolls back a committed upgrade to `version`. A patch rolls back if an extension below it must follow. */
+export function isRevertibleTo(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
+  const isExact = upgrade.back === 'exact' && !traitsOf(upgrade).takesSnapshot
+  return isRevertible(upgrade) || (isExact && sharesState(log, upgrade.newClass, version, base))
 }
 
 /** Whether a revert can return to the snapshot from before this upgrade. A member of a cluster must never get older files. */

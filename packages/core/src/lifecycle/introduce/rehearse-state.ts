@@ -8,6 +8,7 @@ import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs, isFinalFailure } from '../../config.js'
 import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
+import { planExactRollback } from '../../hosting/extensions.js'
 import { refusalOf } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
@@ -183,7 +184,7 @@ function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: Cla
   return {
     before,
     upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
-    back: { ...before, rollBack: 'exact' },
+    back: { ...before, ...planExactRollback(state, plan.object.version, state.running) },
     ...defined({ probe: upgrade.health?.probe && healthPolicyOf(upgrade).probe })
   }
 }

@@ -1,7 +1,8 @@
 import type { Now } from '../../now.js'
 import { hasJoined, type PeerState } from '../../state/state.js'
 import { newProgress, nextEffectId, setPhase, type Turn } from '../../state/turn.js'
-import { bundlesOfUpgrade, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { bundlesOfUpgrade, isExtension, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { sourceVersionOf } from '../../descriptor/source-versions.js'
 import { neededReleases } from '../../hosting/releases.js'
 import { durationWords, shortPeer } from '../../words.js'
 import { admittedPeers, hasService, memberFurthestBehind } from '../../roster/entry.js'
@@ -14,7 +15,8 @@ import {
   findLineage,
   hasChannels,
   newestOf,
-  type Lineage
+  type Lineage,
+  type VersionLog
 } from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'
 import { floorOf, rollbackTargetOf, updateRanVersions } from '../../state/history.js'
@@ -108,9 +110,24 @@ function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundles {
   )
   for (const upgrade of [...own.flatMap(each => each.descriptor.classes), ...neededByChannels(state)])
     for (const bundle of bundlesOfUpgrade(upgrade)) needed.add(bundle)
+  for (const bundle of listExtendedBundles(log, lowest.version, needed)) needed.add(bundle)
   for (const plan of [host.plan, host.switching?.plan])
     if (plan !== undefined) for (const bundle of bundlesOf(plan)) needed.add(bundle)
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }
+}
+
+/**
+ * Returns the bundles with the old contracts of the kept extensions above version `lowest`. A newcomer needs them to serve that version. The
+ * source of a repair can be older than all versions that peers still serve.
+ */
+function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<string>): string[] {
+  return log
+    .slice(lowest)
+    .flatMap(({ version, descriptor }) =>
+      descriptor.classes
+        .filter(each => isExtension(each) && kept.has(each.bundle))
+        .flatMap(each => classesAt(log, sourceVersionOf(each, version)).get(each.newClass)?.bundle ?? [])
+    )
 }
 
 /**

@@ -1,3 +1,4 @@
+import { isOnSameState } from '../../descriptor/descriptor.js'
 import { raiseWords } from '../../time-limits.js'
 import { durationWords, toClause } from '../../words.js'
 import type { Now } from '../../now.js'
@@ -423,7 +424,7 @@ function whyRollbackNeedsPerson(state: Readonly<PeerState>, version: number, tri
   if (trial.unreadable !== undefined || trial.doubtedMs < longInconclusiveMs) return trial.unreadable
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined || upgrade.back === 'none') return undefined
-  return effectiveBack(state, version, upgrade) !== 'exact' || !upgrade.compatible
+  return effectiveBack(state, version, upgrade) !== 'exact' || !isOnSameState(upgrade)
     ? 'it was inconclusive for an hour, and a rollback would set writes aside'
     : undefined
 }

@@ -1,5 +1,5 @@
 import { traitsOf } from '../../traits.js'
-import { isSkippable, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { isExtension, isSkippable, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../words.js'
 import { open, type GateState } from '../../state/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
@@ -144,6 +144,8 @@ function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
     case 'copy':
       return !backs.includes('none')
     case 'exact':
+      // A twin rolls back to its own state, and an extension keeps the object's state. One rollback cannot do both.
+      if (upgrades.some(isExtension) && upgrades.some(each => each.past === 'twin')) return false
       // Exclude upgrades whose lossless rollback must first be tested on the real state. A combined upgrade does not run that test.
       return upgrades.every(each => each.back === 'exact' && !needsRoundTrip(each))
     default:

@@ -18,6 +18,7 @@ import {
   refusedVersion,
   trialReport,
   upgradeAt,
+  isOnSameState,
   upgradeWords,
   waitedForBySchedule,
   durationWords,
@@ -113,7 +114,7 @@ export function rollbackTerms(
   const words = upgradeWords(here, { old: `version ${old}`, new: `version ${version}` })
   return {
     back: fallback === undefined ? words.back : `${words.back}; this mode applies here, because ${fallback}`,
-    backLosesWrites: here.back === 'exact' ? !here.compatible : here.back !== 'none',
+    backLosesWrites: here.back === 'exact' ? !isOnSameState(here) : here.back !== 'none',
     judged: words.health
   }
 }

@@ -1,0 +1,40 @@
+// An extension has no code for its simulation objects. The host derives them from two contracts (§7), so it also needs a module with the
+// old contract.
+
+import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
+import type { HostPlan } from '../host-plan/host-plan.js'
+import type { PeerState } from '../state/state.js'
+import { isSkippedHere, repairedBy } from '../state/upgrade-path.js'
+import { contractIdAt } from '../version-log/same-contract.js'
+import { classAt, upgradeAt, upgradePathTo, versionBefore, type Lineage } from '../version-log/version-log.js'
+
+/**
+ * Returns the module from which a host reads the contract that `version` extends. It avoids code that this peer skips or that the extension
+ * repairs, because even the import of such code may crash the host.
+ */
+export function findExtendedCode(state: Readonly<PeerState>, lineage: Lineage, version: number): ClassUpgrade {
+  const { log } = state
+  const source = classAt(log, lineage, versionBefore(log, lineage, version))
+  const repaired = repairedBy(state, version)
+  let code = source
+  while (isSkippedHere(state, code.codeVersion) || repaired.includes(code.codeVersion)) {
+    if (code.codeVersion === code.revision) return source.upgrade
+    code = classAt(log, lineage, versionBefore(log, lineage, code.codeVersion))
+  }
+  return code.upgrade
+}
+
+/** Returns the fields of a host plan that roll the object back exactly, from one version to an earlier one. */
+export function planExactRollback(
+  { log, lineage }: Readonly<PeerState>,
+  from: number,
+  to: number
+): Pick<HostPlan, 'rollBack' | 'undoneExtensions'> {
+  const undoneExtensions =
+    lineage === undefined
+      ? []
+      : upgradePathTo(log, lineage, from)
+          .filter(version => version > to && isExtension(upgradeAt(log, lineage, version) ?? {}))
+          .flatMap(version => contractIdAt(log, lineage, version) ?? [])
+  return { rollBack: 'exact', ...(undoneExtensions.length > 0 && { undoneExtensions }) }
+}
