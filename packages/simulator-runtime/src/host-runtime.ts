@@ -421,7 +421,7 @@ export class HostRuntime {
     leftOvers.clean()
   }
 
-  /** During the trial of a patch (an upgrade that keeps the contract), checks that the old class can read the new class's writes (§8). */
+  /** During the trial of a patch or an extension, checks that the old class can read the new class's writes (§8). */
   #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
     this.#stopReading?.()
     this.#stopReading = undefined

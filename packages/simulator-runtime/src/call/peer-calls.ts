@@ -4,6 +4,7 @@ import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.
 import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { validate } from '../code/validate.js'
+import { findInheritance } from '../code/inherited-calls.js'
 import { nameOf, type Facade } from '../code/facade.js'
 import { calledContract, outOfContract } from '../code/failures.js'
 
@@ -83,7 +84,9 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
     .catch((error: unknown) => {
       throw peerCallFailed(error, call)
     })
-  return validate(method.output['~standard'], decodeValue(bytes), flaw =>
+  const answer = decodeValue(bytes)
+  const inherited = findInheritance(facade, contract)?.methods.find(each => each.old === name)
+  return validate(method.output['~standard'], inherited === undefined ? answer : inherited.result.down(answer), flaw =>
     outOfContract(facade, name, `peer ${peer} returned an invalid answer to ${contract.name}.${name}: ${flaw}`)
   )
 }

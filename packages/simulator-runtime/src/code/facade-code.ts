@@ -11,6 +11,7 @@ import { programClass, requiring } from '../definition/define-program.js'
 import type { UpgradeDefinition, SimulationDefinition } from '../definition/define-upgrade.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
+import { deriveExtension } from '../derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
 import { validate } from './validate.js'
 
@@ -66,8 +67,9 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
     )
   }
-  const { revision, version, contractId } = plan.object
+  const { revision, version, contractId, isExtension } = plan.object
   const place = {
+    isExtension,
     revision,
     version,
     contractId,
@@ -118,10 +120,12 @@ export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
 /** Returns the code of a simulation object. @throws TypeError if it does not fit the plan, its contract or its delegate */
 export function simulationCode(
   definition: Definition,
-  { revision, model, contractId, calls: planned, className, index }: SimulationPlan,
+  plan: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
+  if (plan.isDerived === true) return deriveSimulation(classOf(definition).contract, plan, role, delegate)
+  const { revision, model, contractId, isExtension, calls: planned, className, index } = plan
   const upgrade = upgradeOf(index === undefined ? definition : toDefinition(classOf(definition).simulations?.[index]))
   const { from, to, [role]: code } = upgrade
   if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
@@ -134,7 +138,7 @@ export function simulationCode(
     .set(serves, { contractId, revision })
   const place = { revision, version: revision, contractId, calls, role, model, interceptorRevision: undefined }
   const config = code.config ?? upgrade.to.config
-  const facade = { ...facadeCode(serves, code, place), config, className: className ?? serves.name }
+  const facade = { ...facadeCode(serves, code, place), config, isExtension, className: className ?? serves.name }
   if (model === 'direct') return facade
   if (model === 'shadowed') return { ...facade, delegateShadows: shadowsOf(code, delegateContract) }
   if (model === 'twin') {
@@ -155,6 +159,26 @@ export function simulationCode(
     }
   )
   return { ...facade, instead: { ...instead, config } }
+}
+
+/** Returns a simulation object of an extension. It runs no method of the author, so it needs neither `calls` nor a configuration. */
+function deriveSimulation(
+  serves: Contract,
+  { revision, model, contractId }: SimulationPlan,
+  role: 'past' | 'future',
+  delegate: FacadeCode
+): FacadeCode {
+  const [old, next] = role === 'past' ? [serves, delegate.contract] : [delegate.contract, serves]
+  const place = {
+    revision,
+    version: revision,
+    contractId,
+    calls: new Map(),
+    role,
+    model,
+    interceptorRevision: undefined
+  }
+  return facadeCode(serves, deriveExtension(old, next)[role], place)
 }
 
 /** Pairs the contracts that the code declares with those that the build has found for them. */
@@ -233,6 +257,7 @@ function facadeCode(
   }
   return {
     ...place,
+    contract,
     className: contract.name,
     implementation: code.implementation as unknown as FacadeCode['implementation'],
     methods,

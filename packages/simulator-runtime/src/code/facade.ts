@@ -11,10 +11,13 @@ export interface FacadeCode {
   readonly revision: number
   /** The version of this code. For a simulation object, it is the revision. */
   readonly version: number
+  readonly contract: Contract
   /** The id of the contract that this code serves. */
   readonly contractId: string | undefined
   /** The contracts that this code may name in a call or a timer (R2). */
   readonly calls: ReadonlyMap<Contract, CalledContract>
+  /** Set if an extension has brought the contract. The code may then also name the contracts that its own one extends. */
+  readonly isExtension?: true | undefined
   readonly role: 'object' | 'past' | 'future'
   /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
   readonly model: SimulationModel

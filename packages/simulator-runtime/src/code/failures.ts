@@ -10,6 +10,7 @@ import {
 } from '@instar/core'
 import type { Contract } from '../contract/contract.js'
 import { nameOf, type FacadeCode } from './facade.js'
+import { findInheritance } from './inherited-calls.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
 /** Carries each unexpected error of the author's code as it was thrown. The host logs its stack, which a caller never gets. */
@@ -59,7 +60,7 @@ export function outOfContract(facade: FacadeCode, method: string, what: string):
 
 /** Returns where the calls go that name this contract. @throws CallError OutOfContract if the code has not declared the contract */
 export function calledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
-  const called = facade.calls.get(contract)
+  const called = facade.calls.get(findInheritance(facade, contract) === undefined ? contract : facade.contract)
   if (called !== undefined) return called
   const which =
     contract.name === facade.className

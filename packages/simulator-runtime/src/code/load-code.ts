@@ -66,7 +66,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
     objectCode(definition, plan)
   )
   const [next] = plan.future
-  if (plan.object.program !== undefined && object.methods.size === 0 && next !== undefined)
+  if (plan.object.program !== undefined && object.methods.size === 0 && next !== undefined && next.isDerived !== true)
     object = await read(next, `The upgrade to version ${next.revision}`, definition => withRoutesOf(definition, object))
   const past: FacadeCode[] = []
   for (const each of plan.past) {
@@ -90,7 +90,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
       plannedClass(each, before)
     )
-    if (before.revision === plan.object.revision) readByOld = readEntry
+    if (before.revision === plan.object.revision || plan.rollback.isExtended === true) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
   }
   // Check now that the reverse transform exists, rather than failing during a rollback.
@@ -170,8 +170,8 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
 }
 
 function stepCode(definition: Definition, step: UpgradeStep): StepCode {
-  // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged.
-  if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision) return {}
+  // This upgrade is a patch or an extension: the new class uses the old state unchanged.
+  if (definition.instar === 'class' && step.transform === 'none') return {}
   const { transform, entries, map, to, past, verify } = upgradeOf(definition)
   const code: StepCode = {
     initialize: to.initialize,

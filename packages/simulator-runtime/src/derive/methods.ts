@@ -103,7 +103,8 @@ export function deriveSimulation(
   return { model: 'direct', implementation: Derived, disallow, inputs }
 }
 
-function listInputs(contract: Contract): Map<string, Validator> {
+/** Returns the validator of the arguments of each method, without its transforms. */
+export function listInputs(contract: Contract): Map<string, Validator> {
   const shapes = inspectContract(contract)
   return new Map(
     Object.entries(contract.methods).map(([name, { input }]) => [

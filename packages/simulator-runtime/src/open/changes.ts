@@ -19,7 +19,7 @@ import { markUnique, unmarkUnique } from '../state/set-aside.js'
 import { asideSpaceOf, listSpaces, spaceNamer, prefixOf, undoSpaceOf } from '../state/spaces.js'
 import { keepObject, ownFieldsOf, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
 import { writeRecord, type RecordInit } from './record.js'
-import { rolledBack, upgraded } from './take-over.js'
+import { rolledBack, upgraded, withoutExtensions } from './take-over.js'
 import { Layer } from '../state/layer.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
 import { prefixRange } from '../state/view.js'
@@ -153,9 +153,10 @@ function* reverses(
 
 /** The old version takes the present state over, or gets the copy from before the upgrade. */
 function returnOf(init: RecordInit, from: StateMeta): StateChange {
-  const { className, object, rollBack } = init.plan
+  const { className, object, rollBack, undoneExtensions } = init.plan
   const { before, ...meta } = rollBack === 'copy' ? withCopyFor(from, object) : from
-  const exact = rollBack === 'exact' ? rolledBack(meta, object) : undefined
+  const undo = undoneExtensions === undefined ? rolledBack : withoutExtensions
+  const exact = rollBack === 'exact' ? undo(meta, object) : undefined
   if (exact !== undefined)
     return { from, to: exact, record: more => writeRecord(init, { className, meta: { ...exact, ...more } }) }
   if (before?.current !== object.version)

@@ -25,10 +25,11 @@ export function takenOver(
   return before === undefined ? rest : keep(rest, before, nowMs)
 }
 
-function movedTo({ object, steps, rollBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
+function movedTo({ object, steps, rollBack, undoneExtensions }: HostPlan, meta: StateMeta): StateMeta | undefined {
   if (object.version === meta.current) return meta
   // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is the exception and is rolled back in this process,
   // because a new process would still run the new version's code.
+  if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision ? rolledBack(meta, object) : undefined
   let moved: StateMeta | undefined = meta
@@ -90,4 +91,11 @@ export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | und
       future: { ...meta.spaces.future, ...between, [String(meta.revision)]: meta.spaces.object }
     }
   }
+}
+
+/** Returns the `meta` record after an exact rollback of extensions. The old class gets the object's state, as after a patch. */
+export function withoutExtensions(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+  const { revision } = object
+  const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))
+  return rolledBack({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
 }

@@ -38,8 +38,8 @@ const startsNoProgram =
 /** The input of {@link createTestObject}. */
 export interface TestObjectInit {
   /**
-   * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch: a new
-   * class with the same contract.
+   * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an
+   * extension if its contract adds to the previous one.
    */
   readonly versions: TestVersions
   /** An empty directory. The test must remove it afterwards. */
@@ -56,7 +56,7 @@ export interface TestObjectInit {
   readonly transformMs?: number
   /**
    * Keeps a copy of the old state until an upgrade is committed, so that `rollBack` can restore it. Twin upgrades get no copy, because they
-   * need none. With `ifNeeded`, patches (upgrades that keep the contract) get no copy either.
+   * need none. With `ifNeeded`, patches and extensions get no copy either.
    */
   readonly keepBefore?: boolean | 'ifNeeded'
   readonly overrides?: Partial<
@@ -297,8 +297,8 @@ export class TestObject {
   }
 
   /**
-   * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade or a patch. Pass `transform` to use
-   * the upgrade's reverse transform instead, or `copy` to return to a kept state.
+   * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade, a patch or an extension. Pass
+   * `transform` to use the upgrade's reverse transform instead, or `copy` to return to a kept state.
    */
   rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
     return this.#switchHost(
@@ -346,9 +346,9 @@ export class TestObject {
     return this.answer(call, this.id)
   }
 
-  async #start(rollBack?: Rollback['by']): Promise<HostRuntime> {
+  async #start(rollBack?: Rollback['by'], from?: number): Promise<HostRuntime> {
     const outgoing = this.#init.overrides?.outgoing ?? (call => this.#callItself(call))
-    const plan = this.#plans.planOf(this.#servedVersions, rollBack)
+    const plan = this.#plans.planOf(this.#servedVersions, rollBack, from)
     const random = this.#init.overrides?.random
     const next: HostRuntime = new HostRuntime({
       plan,
@@ -378,11 +378,12 @@ export class TestObject {
     const last = this.#servedVersions
     if ((to.current ?? last.current) !== last.current && this.#plans.planOf(last).object.program !== undefined)
       throw new InstarError('BadInput', startsNoProgram)
+    const plan = this.#plans.planOf({ ...last, ...to }, rollBack, last.current)
     this.#servedVersions = { ...last, ...to }
-    const taken = (await this.#host.takeOver(this.#plans.planOf(this.#servedVersions, rollBack)))?.meta
+    const taken = (await this.#host.takeOver(plan))?.meta
     if (taken !== undefined) return (this.#meta = taken)
     try {
-      await this.#host.prepare(this.#plans.planOf(this.#servedVersions, rollBack), new AbortController().signal)
+      await this.#host.prepare(plan, new AbortController().signal)
     } catch (error) {
       this.#servedVersions = last
       throw error
@@ -390,7 +391,7 @@ export class TestObject {
     await this.#host.drain(drainMs)
     await this.#host.close()
     try {
-      this.#host = await this.#start(rollBack)
+      this.#host = await this.#start(rollBack, last.current)
     } catch (error) {
       // If the new host fails, start the previous version again, as a peer does.
       this.#servedVersions = last

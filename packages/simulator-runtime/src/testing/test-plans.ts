@@ -13,10 +13,11 @@ import {
 import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
+import { compareContractTypes, describeContract } from '../derive/derive.js'
 
 /**
- * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch: a new class
- * with the same contract.
+ * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an
+ * extension if its contract adds to the previous one.
  */
 export type TestVersions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
 
@@ -59,8 +60,10 @@ export class TestPlans {
     this.#distinctRevisions = [...new Set(this.#revisions)]
   }
 
-  planOf(served: ServedVersions, rollBack?: Rollback['by']): HostPlan {
+  /** @param from the version that `rollBack` leaves */
+  planOf(served: ServedVersions, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
     const { current, lowest, highest } = served
+    const undoneExtensions = rollBack === 'exact' ? this.#listExtensions(current, from) : []
     const revision = this.revisionOf(current)
     const past = this.#distinctRevisions.filter(each => each < revision && each >= this.revisionOf(lowest)).reverse()
     const future = this.#distinctRevisions.filter(each => each > revision && each <= this.revisionOf(highest))
@@ -70,13 +73,10 @@ export class TestPlans {
       className: contractOf(this.#definitionOf(current)).name,
       object: this.#objectPlan(current),
       past: past.map(each => this.#pastPlan(each, current)),
-      future: future.map(each => ({
-        ...ref(each),
-        ...this.#contracts(each, this.#definitionOf(each)?.calls),
-        model: this.#modelOf(each, 'future')
-      })),
+      future: future.map(each => this.#futurePlan(each)),
       steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
       rollBack,
+      ...(undoneExtensions.length > 0 && { undoneExtensions }),
       ...defined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
       ...this.#rollback(served),
       durability: this.#init.durability ?? 'os',
@@ -124,6 +124,29 @@ export class TestPlans {
     return this.#revisions.find(each => each > revision) ?? revision
   }
 
+  #isExtension(revision: number): boolean {
+    return revision > 1 && this.#definitionOf(revision)?.instar === 'class'
+  }
+
+  /** Returns the ids of the contracts that extensions bring after version `low`, up to `high`. */
+  #listExtensions(low: number, high: number): string[] {
+    const revisions = this.#distinctRevisions.filter(each => each > low && each <= high)
+    const extensions = revisions.filter(each => this.#isExtension(each))
+    if (extensions.length > 0 && revisions.some(each => isOfTwin(this.#definitionOf(each))))
+      throw new RangeError('one switch cannot pass both a twin and an extension: upgrade one version at a time')
+    return extensions.map(each => contractIdOf(contractOf(this.#definitionOf(each))))
+  }
+
+  #futurePlan(revision: number): SimulationPlan {
+    if (this.#isExtension(revision)) return this.#derivedPlan(revision)
+    const model = this.#modelOf(revision, 'future')
+    return { ...ref(revision), ...this.#contracts(revision, this.#definitionOf(revision)?.calls), model }
+  }
+
+  #derivedPlan(revision: number): SimulationPlan {
+    return { ...ref(revision), ...this.#contracts(revision), model: 'direct', isDerived: true }
+  }
+
   /** Takes a past simulation object from the newest class that replaces it, or else from its own upgrade. */
   #pastPlan(revision: number, current: number): SimulationPlan {
     const left = this.#nextRevision(revision)
@@ -133,6 +156,7 @@ export class TestPlans {
       const index = mended.findIndex(({ from, to }) => this.#has(revision, from) && this.#has(left, to.contract))
       if (index >= 0) return { ...ref(version), ...this.#contracts(revision, mended[index]?.calls), model, index }
     }
+    if (this.#isExtension(left)) return this.#derivedPlan(revision)
     return { ...ref(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
@@ -140,13 +164,14 @@ export class TestPlans {
   #contracts(
     revision: number,
     calls: readonly DeclaredCall[] = []
-  ): Pick<ObjectPlan, 'revision' | 'contractId' | 'calls'> {
+  ): Pick<ObjectPlan, 'revision' | 'contractId' | 'isExtension' | 'calls'> {
     const called = calls.map(call => {
       const alike = this.#distinctRevisions.filter(each => this.#has(each, declaredContract(call)))
       const own = alike.find(each => 'version' in call && each === this.revisionOf(call.version)) ?? alike[0]
       return defined({ revision: own, contractId: contractIdOf(declaredContract(call)) })
     })
-    return { revision, contractId: contractIdOf(contractOf(this.#definitionOf(revision))), calls: called }
+    const contractId = contractIdOf(contractOf(this.#definitionOf(revision)))
+    return { revision, contractId, calls: called, ...(this.#isExtension(revision) && { isExtension: true }) }
   }
 
   #has(version: number, contract: Contract): boolean {
@@ -191,7 +216,10 @@ export class TestPlans {
     const definition = this.#definitionOf(current)
     if (!onTrial) return {}
     if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { rollback: { by: 'transform' } }
-    if (this.backOf(current) === 'exact') return { rollback: { by: 'exact', object: this.#objectPlan(before) } }
+    if (this.backOf(current) === 'exact') {
+      const isExtended = this.#listExtensions(before, current).length > 0
+      return { rollback: { by: 'exact', object: this.#objectPlan(before), ...(isExtended && { isExtended }) } }
+    }
     return this.#init.keepBefore ? { rollback: { by: 'copy', to: before } } : {}
   }
 
@@ -249,10 +277,19 @@ export function areSameContracts(a: Contract, b: Contract): boolean {
 export function revisionsOf(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {
-    const compatible = definition.instar === 'class' ? i > 0 : definition.from === definition.to.contract
+    const compatible =
+      definition.instar === 'class'
+        ? i > 0 && !extendsContract(contractOf(versions[i - 1]), definition.contract)
+        : definition.from === definition.to.contract
     revisions.push(compatible ? (revisions[i - 1] ?? 1) : i + 1)
   }
   return revisions
+}
+
+function extendsContract(old: Contract, next: Contract): boolean {
+  if (old === next || old.name !== next.name) return false
+  const { additions, differences } = compareContractTypes(describeContract(old), describeContract(next))
+  return additions.length > 0 && differences.length === 0
 }
 
 function transformOf(definition: TestVersions[number] | undefined): TransformKind {
@@ -262,7 +299,7 @@ function transformOf(definition: TestVersions[number] | undefined): TransformKin
   return definition.transform === undefined ? 'none' : 'whole'
 }
 
-/** Returns whether the upgrade to this version leaves contract and state as they are, like a patch (§8). */
+/** Returns whether the upgrade to this version leaves the state as it is, like a patch or an extension (§8). */
 export function isOnSameState(definition: TestVersions[number] | undefined): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined
   return definition.from === definition.to.contract && transformOf(definition) === 'none'

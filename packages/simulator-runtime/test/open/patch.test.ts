@@ -155,10 +155,7 @@ it('an object that is behind applies a patch and a later upgrade in one switch',
   expect([await object.at(4, tally).add(1), await object.at(2, tally).add(1)]).toEqual([2, 3])
 })
 
-it.each([
-  ['a transform', { transform: 'whole' }],
-  ['another contract', { toRevision: 2 }]
-] as const)('a class alone is refused as an upgrade with %s', async (_what, change) => {
+it('a class alone is refused as an upgrade with a transform', async () => {
   const ref = { bundle: 'b'.repeat(64), entry: 'patch.mjs' }
   const chainId = '0'.repeat(16)
   const plan: HostPlan = {
@@ -168,7 +165,7 @@ it.each([
     object: { ...ref, version: 2, chainId, revision: 1 },
     past: [],
     future: [],
-    steps: [{ ...ref, from: 1, to: 2, chainId, transform: 'none', fromRevision: 1, toRevision: 1, ...change }],
+    steps: [{ ...ref, from: 1, to: 2, chainId, transform: 'whole', fromRevision: 1, toRevision: 1 }],
     rollBack: undefined,
     durability: 'os',
     limits: { loadMs: 1, drainMs: 1, transformMs: 1, heapMiB: 1 }
