@@ -75,6 +75,13 @@ it.each([
   expect(peer.state.host.plan?.past).toMatchObject([{ revision: 1, isDerived: true, bundle: bundleOf(source) }])
 })
 
+it('takes the old contract from repaired code if no earlier bundle has it', () => {
+  const { peer, release, publish } = start()
+  release({ ...asPatch, contract: 'c'.repeat(64) })
+  publish(repair(peer.state.log, 1, () => lasting))
+  expect(peer.state.host.plan?.past).toMatchObject([{ bundle: bundleOf(2) }])
+})
+
 it('does not import the code that an extension repairs', () => {
   const { peer, release, publish } = start()
   release(asPatch)

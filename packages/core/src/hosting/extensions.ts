@@ -21,7 +21,8 @@ export function findExtendedCode(state: Readonly<PeerState>, lineage: Lineage, v
     if (code.codeVersion === code.revision) return source.upgrade
     code = classAt(log, lineage, versionBefore(log, lineage, code.codeVersion))
   }
-  return code.upgrade
+  // A program that began as a folder gets its first routes without a new revision.
+  return code.upgrade.contract === source.upgrade.contract ? code.upgrade : source.upgrade
 }
 
 /** Returns the fields of a host plan that roll the object back exactly, from one version to an earlier one. */
