@@ -69,7 +69,7 @@ export function prepareInspection(path: string): Inspection {
       'BundleLoadFailed',
       `The module ${module} cannot be used: ${cause}${cause.includes('\n') ? '' : '.'}`,
       {
-        detail: { path: module }
+        detail: { path: module, ...(cause.includes('\n') && { isListing: true }) }
       }
     )
   }

@@ -5,7 +5,7 @@ import { quote } from 'shlex'
 import { completionRequest, completionsOf } from './completion.js'
 import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
-import type { Lines } from './output/lines.js'
+import { splitListing, type Lines } from './output/lines.js'
 import { createIo, createOutput } from './output/output.js'
 import { createProgram } from './program.js'
 
@@ -50,7 +50,10 @@ function report(thrown: unknown, argv: readonly string[], io: Io): void {
     return
   }
   if (thrown instanceof InstarError && 'questions' in thrown) io.err(questionsText(thrown as OpenQuestions, argv))
-  else io.err(isKnown ? `instar: ${thrown.message} (${code})` : stackOf(thrown))
+  else if (isKnown) {
+    const [first, ...listing] = splitListing(thrown, thrown.message)
+    io.err([`instar: ${first} (${code})`, listing])
+  } else io.err(stackOf(thrown))
 }
 
 /** Lists the questions, and ends with the user's own command line and the answers. It hides a ticket, because build servers keep their logs. */
