@@ -1,5 +1,11 @@
 import { defined } from '@instar/core'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
+import {
+  compareContractTypes,
+  describeContract,
+  differenceLines,
+  type ContractTypes
+} from '@instar/simulator-runtime/derive'
 import { changeOfMethod, grpcFacts, type GrpcFacts } from './grpc-facts.js'
 import { sha256 } from './manifest-of.js'
 
@@ -8,6 +14,8 @@ export interface ContractFacts {
   readonly name: string
   /** The methods, sorted by name. */
   readonly methods: readonly MethodFacts[]
+  /** The types of the arguments and results. They are no part of the contract's hash. Absent for a contract with gRPC methods. */
+  readonly types?: ContractTypes
 }
 
 interface MethodFacts {
@@ -26,7 +34,8 @@ interface MethodFacts {
   readonly grpc?: GrpcFacts
 }
 
-export function contractFacts({ name, methods }: Contract): ContractFacts {
+export function contractFacts(contract: Contract): ContractFacts {
+  const { name, methods } = contract
   const facts = Object.entries(methods).map(([method, { kind, input, output, http, grpc }]): MethodFacts => {
     const taken = schemaDigest(input, 'input')
     const given = schemaDigest(output, 'output')
@@ -41,30 +50,39 @@ export function contractFacts({ name, methods }: Contract): ContractFacts {
       })
     }
   })
-  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)) }
+  const types = facts.some(each => each.grpc !== undefined) ? undefined : describeContract(contract)
+  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...defined({ types }) }
 }
 
 /** The result of comparing two contracts. */
 export interface ContractComparison {
   /** A phrase that describes the first difference, for error messages. Absent if no difference was found. */
   readonly difference?: string
-  /** The methods whose arguments or results could not be compared. The author must check by hand that they have not changed. */
+  /** Present if the newer contract only adds to the older one. Each phrase names one addition. */
+  readonly additions?: readonly string[]
+  /** The lines that list each difference which an extension does not allow, and the stubs of their converters. */
+  readonly unexplained?: readonly string[]
+  /** The paths of the validators that cannot be inspected. The author must check by hand that they have not changed. */
   readonly uncompared: readonly string[]
 }
 
 /**
- * Compares two contracts by their method names, method kinds, and the JSON Schemas of arguments and results. Validation rules written as
- * code are not part of a JSON Schema, so changes to such rules go undetected.
+ * Compares two contracts by their method names, method kinds, and the JSON Schemas and types of arguments and results. Changes to
+ * validation rules that are written as code go undetected.
  */
 export function compareContracts(before: ContractFacts, after: ContractFacts): ContractComparison {
-  const difference = firstDifference(before, after)
-  const uncompared = after.methods
-    .filter(method => {
-      const was = before.methods.find(each => each.name === method.name)
-      return method.grpc === undefined && [method.input, method.output, was?.input, was?.output].includes(undefined)
-    })
-    .map(each => each.name)
-  return { ...defined({ difference }), uncompared }
+  const { additions = [], differences = [] } =
+    (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
+  const uncompared = [...new Set(differences.filter(each => each.isUncertain).map(each => each.path))]
+  // A validator that cannot be inspected makes no new contract, but it does prevent an extension.
+  const [ofTypes] = [
+    ...differences.filter(each => !each.isUncertain).map(({ path, what }) => `${path} ${what}`),
+    ...additions.map(each => `it adds ${each}`)
+  ]
+  const difference = firstDifference(before, after) ?? ofTypes
+  if (difference === undefined) return { uncompared }
+  if (differences.length > 0) return { difference, uncompared, unexplained: differenceLines(differences) }
+  return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions }) }
 }
 
 function firstDifference(before: ContractFacts, after: ContractFacts): string | undefined {

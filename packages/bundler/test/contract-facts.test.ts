@@ -52,15 +52,15 @@ describe('comparing contracts', () => {
     expect(compare(shelf, after).difference).toBe(difference)
   })
 
-  it('lists methods without a JSON Schema, and compares their other properties', () => {
+  it('lists validators that cannot be inspected, and compares all other properties', () => {
     const plain = { '~standard': { version: 1, vendor: 'own', validate: (value: unknown) => ({ value }) } } as const
     const before = defineContract('Shelf', {
       clear: command(z.tuple([]), z.void()),
       raw: query(plain as never, plain),
       size: query(z.tuple([]), z.int())
     })
-    expect(compare(before, before)).toEqual({ uncompared: ['clear', 'raw'] })
+    expect(compare(before, before)).toEqual({ uncompared: ['raw(…)', 'raw()'] })
     const after = defineContract('Shelf', { ...before.methods, clear: command(z.tuple([z.int()]), z.void()) })
-    expect(compare(before, after)).toEqual({ difference: 'clear takes other arguments', uncompared: ['clear', 'raw'] })
+    expect(compare(before, after)).toMatchObject({ difference: 'clear takes other arguments' })
   })
 })

@@ -435,9 +435,7 @@ describe('patching a class', () => {
         title: 'faster',
         classes: [{ oldClass: 'counter', newClass: 'counter', compatible: true, transform: 'none', back: 'exact' }]
       },
-      hints: [
-        expect.stringMatching(/the same 3 methods.* as in version 2.*validators of add, which have no JSON Schema/)
-      ]
+      hints: [expect.stringMatching(/the same 3 methods.* as in version 2.*such as refine/)]
     })
     expect((await readdir(join(folder, 'patch'))).sort()).toEqual(['bundles', 'descriptor.json', 'proposal.json'])
     const signed = await instar(
@@ -454,11 +452,16 @@ describe('patching a class', () => {
     expect(signed).toMatchObject({ code: 0, out: expect.stringContaining('the contract is the same') as string })
   })
 
-  it.each([
-    ['./wider.ts', 'because its contract differs from version 2: add takes other arguments'],
-    ['./counter.ts', 'because its contract differs from version 2: add takes other arguments']
-  ])('refuses %s', async (module, sentence) => {
-    expect(await patch(module)).toMatchObject({ code: 2, err: expect.stringContaining(sentence) as string })
+  it('builds a class with a wider argument as an extension', async () => {
+    const { out } = await patch('./wider.ts', '-o', 'wider', '--json')
+    expect(lastObject(out)).toMatchObject({
+      descriptor: { classes: [{ adds: 'more values of add(0)', back: 'exact' }] }
+    })
+  })
+
+  it('refuses any other difference, and lists each on its own line', async () => {
+    const err: unknown = expect.stringMatching(/differs from version 2.*defineUpgrade\(\{ changes \}\).*\n +add\(/s)
+    expect(await patch('./counter.ts')).toMatchObject({ code: 2, err })
   })
 
   const sourceVersionsOf = (out: string) =>

@@ -7,6 +7,7 @@ import {
   filesOfProgram,
   InstarError,
   plural,
+  isExtension,
   sizeWords,
   type Descriptor,
   type Program
@@ -162,13 +163,15 @@ export async function buildNext(
 
 function classWords(each: Descriptor['classes'][number]): string {
   const isTwin = each.transform === 'mapping'
-  const parts = [
-    isTwin ? 'twin' : undefined,
-    each.compatible ? 'compatible' : undefined,
-    each.future === undefined || isTwin ? undefined : 'future object',
-    each.past === undefined || isTwin ? undefined : 'past object',
-    each.transform === 'none' || isTwin ? undefined : 'transform'
-  ].filter(part => part !== undefined)
+  const parts = isExtension(each)
+    ? ['extension']
+    : [
+        isTwin ? 'twin' : undefined,
+        each.compatible ? 'compatible' : undefined,
+        each.future === undefined || isTwin ? undefined : 'future object',
+        each.past === undefined || isTwin ? undefined : 'past object',
+        each.transform === 'none' || isTwin ? undefined : 'transform'
+      ].filter(part => part !== undefined)
   const from = each.oldClass === undefined ? 'new class' : `${each.oldClass} →`
   const start = each.from === undefined ? '' : ` from version ${each.from}`
   return `${from} ${each.newClass}${start} (${parts.join(', ') || 'code only'}), bundle ${each.bundle.slice(0, 16)}`

@@ -37,7 +37,7 @@ export function addRevert(program: Command): void {
   const command = program
     .command('revert')
     .description(
-      "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
+      "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. After an extension of a class, the old code gets the current state. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
     )
     .option('--reason <text>', 'your reason, shown to all operators')
     .option('--channel <names>', 'take back the newest release of these channels (default: of all)', parseChannels)

@@ -75,7 +75,7 @@ export function addUpgradeOptions(command: Command): Command {
     .addOption(
       new Option(
         '--back <how>',
-        'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "copy". A program gets "exact" by default only if it is replicated, and then never "copy"'
+        'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches, extensions and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "copy". A program gets "exact" by default only if it is replicated, and then never "copy"'
       ).choices(['exact', 'transform', 'copy', 'none'] satisfies Array<ClassUpgrade['back']>)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', defaultProposalFolder)

@@ -147,7 +147,9 @@ async function showPlan(
   const out = resolve(io.cwd, options.out)
   const failures = await describeFailedChecks(descriptor, out, io.cwd)
   // A patch needs no check, and a program cannot have one. So the plan does not ask for these.
-  const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
+  const classes = descriptor.classes.filter(
+    each => each.program === undefined && !(each.compatible && isOnSameState(each))
+  )
   const checks = await checksOf({ ...descriptor, classes }, out, io.cwd)
   const files = await fileChangesOf(
     { ...built, liveVersions: peersGetting(built.log, status, descriptor.version).map(each => each.running) },

@@ -1,13 +1,21 @@
 import type { ModuleFacts } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
-import { defined, type ClassUpgrade, removedFeatureOf, type Health } from '@instar/core'
+import {
+  addsLengthMax,
+  defined,
+  InstarError,
+  type ClassUpgrade,
+  plural,
+  removedFeatureOf,
+  type Health
+} from '@instar/core'
 import { badInput, type BuiltClass } from './inputs.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
   readonly fields: Pick<
     ClassUpgrade,
-    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state' | 'program'
+    'oldClass' | 'newClass' | 'compatible' | 'adds' | 'future' | 'past' | 'transform' | 'state' | 'program'
   >
   /** Present if the module has a reverse transform for rolling back the upgrade. `loses` describes the data lost in a rollback. */
   readonly reverse?: { readonly loses: string }
@@ -50,39 +58,60 @@ export function changeOf(
 }
 
 /**
- * Determines what a patch changes. A patch is new code for a class whose contract stays the same (§6).
+ * Determines what a plain class changes. It is a patch if its contract stays the same (§6), and an extension if its contract only grows.
  *
- * @param isRepair whether the patch may be meant for a superseded version, and not for `before`
- * @throws InstarError `BadInput` if the contract differs
+ * @param isRepair whether the class may be meant for a superseded version, and not for `before`
+ * @throws InstarError `BadInput` if the contract differs in another way
  */
 export function patchOf(
   { facts, source, builtProgram }: BuiltClass,
   before: ModuleFacts & { readonly version: number },
   isRepair = false
 ): ClassChange {
-  const { newClass, contract } = facts
-  const { difference, uncompared } = compareContracts(before.contract, contract)
-  if (difference !== undefined)
-    throw badInput(
-      `${source} is not a patch of ${newClass}, because its contract differs from version ${before.version}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''}.`
-    )
+  const { newClass, contract, state } = facts
+  const { difference, additions, unexplained, uncompared } = compareContracts(before.contract, contract)
+  const fields = {
+    oldClass: newClass,
+    newClass,
+    transform: 'none',
+    state,
+    ...defined({ program: builtProgram?.program })
+  } as const
+  if (additions !== undefined)
+    return {
+      fields: { ...fields, compatible: false, adds: listAdditions(additions), future: 'direct', past: 'direct' },
+      hints: [
+        `The contract of ${newClass} only adds to that of version ${before.version}, so it needs no upgrade code. Check yourself that conditions in code, such as refine, have not changed.`
+      ]
+    }
+  if (difference !== undefined) {
+    const refusal = `${source} is neither a patch nor an extension of ${newClass}, because its contract differs from version ${before.version}`
+    const ofRepair = isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''
+    if (unexplained === undefined)
+      throw badInput(`${refusal}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${ofRepair}.`)
+    const lead = `${refusal}. These differences need an upgrade with defineUpgrade({ changes })${ofRepair}.`
+    throw new InstarError('BadInput', [lead, ...unexplained].join('\n'), { detail: { isListing: true } })
+  }
   const count = contract.methods.length
-  const compared = `The contract of ${newClass} has the same ${count} methods, kinds and JSON Schemas as in version ${before.version}.`
+  const compared = `The contract of ${newClass} has the same ${count} methods, kinds and types as in version ${before.version}.`
   const advice =
     uncompared.length === 0
       ? 'Check yourself that conditions in code, such as refine, have not changed.'
-      : `Check yourself that conditions in code, such as refine, have not changed, and neither have the validators of ${uncompared.join(', ')}, which have no JSON Schema.`
+      : `Check yourself that conditions in code, such as refine, have not changed, and neither have the validators of ${uncompared.join(', ')}, which cannot be inspected.`
   return {
-    fields: {
-      oldClass: newClass,
-      newClass,
-      compatible: true,
-      transform: 'none',
-      state: facts.state,
-      ...defined({ program: builtProgram?.program })
-    },
+    fields: { ...fields, compatible: true },
     hints: count === 0 ? [] : [`${compared} ${advice}`]
   }
+}
+
+/** Returns the value of `ClassUpgrade.adds`. It counts the additions that do not fit. */
+function listAdditions(additions: readonly string[]): string {
+  for (let shown = additions.length; shown > 0; shown--) {
+    const rest = shown < additions.length ? [plural(additions.length - shown, 'more addition')] : []
+    const text = [...additions.slice(0, shown), ...rest].join(', ')
+    if (text.length <= addsLengthMax) return text
+  }
+  return plural(additions.length, 'addition')
 }
 
 /**

@@ -4,6 +4,7 @@ import {
   classesAt,
   entryOf,
   isRevertible,
+  isRevertibleTo,
   isRevertibleToSnapshot,
   isSameJson,
   layoutOf,
@@ -152,7 +153,11 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
   if (layoutOf(log, name, running) === layoutOf(log, name, mainBase)) return true
   if (updateAt(log, running) !== undefined) return false
   const upgrade = classesAt(log, running).get(name)
-  return upgrade !== undefined && isRevertible(upgrade) && (upgrade.past !== 'twin' || served?.[0] !== running)
+  return (
+    upgrade !== undefined &&
+    isRevertibleTo(log, upgrade, running, mainBase) &&
+    (upgrade.past !== 'twin' || served?.[0] !== running)
+  )
 }
 
 /** Returns the code of version `mainBase` for each class that has changed since, with the source versions that `--on` adds or removes. */
@@ -195,9 +200,10 @@ async function draftPrevious(place: PlaceOnPath, choices: RevertChoices, knowled
     [...classesAt(log, version).values()]
       .filter(each => isRevertible(each) && entryOf(log, version).descriptor.classes.includes(each))
       .filter(each => on !== 'snapshot' || !isRevertibleToSnapshot(each))
-      .map(
-        ({ loses = 'the data that only this version can store.' }) =>
-          `Going back from version ${version} LOSES: ${loses}`
+      .map(({ adds, loses = 'the data that only this version can store.' }) =>
+        adds === undefined
+          ? `Going back from version ${version} LOSES: ${loses}`
+          : `Going back from version ${version} keeps all stored data, but LOSES ${adds}. The old code must be able to read the new values.`
       )
   )
   if (on !== undefined)

@@ -241,18 +241,19 @@ async function changeAt(module: ModuleFrom, sourceVersion: number, init: Upgrade
     return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known)
   }
   if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
-  if (await isInstalled(module, sourceVersion, init)) {
+  const installed = await isInstalled(module, sourceVersion, init)
+  if (installed === true) {
     const change = await patch(withoutUpgrade(module))
     const hint = `Version ${sourceVersion} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
     return { ...change, hints: [hint, ...change.hints] }
   }
-  if (!isNamed) assertNotRepeated(log, module, sourceVersion)
+  if (!isNamed && installed === undefined) assertNotRepeated(log, module, sourceVersion)
   return changeOf(module, known, sourceVersion === log.length ? undefined : sourceVersion)
 }
 
 /**
- * Whether version `sourceVersion` already has the contract to which an upgrade leads, instead of the one from which it starts. False if the local
- * peer lacks the code for the comparison.
+ * Whether version `sourceVersion` already has the contract to which an upgrade leads, instead of the one from which it starts. Undefined if the
+ * two contracts look the same, or if the local peer lacks the code for the comparison.
  *
  * @throws InstarError BadInput if the version has neither contract
  */
@@ -260,17 +261,17 @@ async function isInstalled(
   module: ModuleFrom,
   sourceVersion: number,
   { log, published }: UpgradeInit
-): Promise<boolean> {
+): Promise<boolean | undefined> {
   const { facts, source } = module
   const { oldContract, contract } = facts
   const name = [oldContract?.name, contract.name].find(each => classesAt(log, sourceVersion).has(each ?? ''))
   if (oldContract === undefined || name === undefined) return false
   const running = await published.at(name, sourceVersion).catch(unlessCode('BundleUnavailable'))
-  if (running === undefined) return false
+  if (running === undefined) return undefined
   const { difference } = compareContracts(running.facts.contract, oldContract)
-  if (difference === undefined) return false
-  if (compareContracts(running.facts.contract, contract).difference === undefined) return true
-  if (isChosen(module)) return false
+  if (compareContracts(running.facts.contract, contract).difference === undefined)
+    return difference === undefined ? undefined : true
+  if (difference === undefined || isChosen(module)) return false
   throw badInput(
     `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
   )

@@ -23,8 +23,8 @@ import { badInput, type BuiltClass } from './inputs.js'
 // copy, by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
 
 /** Returns the value of `ClassUpgrade.contract`. */
-export function contractHash(contract: ContractFacts): string {
-  return sha256Hex(toCanonicalJson(contract as unknown as Json))
+export function contractHash({ name, methods }: ContractFacts): string {
+  return sha256Hex(toCanonicalJson({ name, methods } as unknown as Json))
 }
 
 /**

@@ -6,12 +6,15 @@ import {
   entryOf,
   filesOfProgram,
   findLineage,
+  InstarError,
+  isExtension,
   isOnSameState,
   isSameJson,
   layoutOf,
   leastRecord,
   migrationAt,
   missingMigrations,
+  sharesState,
   sourceVersionOf,
   stableChannel,
   stepOfVersion,
@@ -80,6 +83,19 @@ export async function assignSourceVersions(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
+  // An extension keeps the state. So a plain class also repairs a superseded extension, unless the class lacks one of its additions.
+  for (const { module, sourceVersion: first } of own.filter(
+    each => each.module.from === undefined && each.module.facts.kind === 'class'
+  ))
+    for (const sourceVersion of place.supersedes) {
+      const { newClass } = module.facts
+      if (cover(newClass, sourceVersion) !== undefined || !sharesState(log, newClass, first, sourceVersion)) continue
+      const change = await changeAt(module, sourceVersion).catch((thrown: unknown) => {
+        // The release asks for another module if a peer runs that version.
+        if (!(thrown instanceof InstarError)) throw thrown
+      })
+      if (change !== undefined) own.push({ sourceVersion, module, change })
+    }
   const names = [...new Set(own.map(each => each.change.fields.newClass))]
   return sourceVersions
     .toSorted((a, b) => b - a)
@@ -200,8 +216,9 @@ export function undecidedSourceVersions(
       const earlier = migrationAt(log, lineage, each)
       if (isStep(log, lineage, each, version)) return false
       // The module that leads to a contract brings the transform of that change.
-      if (kept.includes(each)) return !isStep(log, lineage, each, each) && (compatible || earlier?.compatible)
-      return isOnSameState(upgrade) && earlier?.contract === contract && !isOldCode
+      if (kept.includes(each))
+        return !isStep(log, lineage, each, each) && (compatible || isExtension(upgrade) || earlier?.compatible)
+      return isOnSameState(upgrade) && (isExtension(upgrade) || earlier?.contract === contract) && !isOldCode
     })
     if (lacked !== undefined)
       return {

@@ -48,18 +48,17 @@ describe('a patch', () => {
   it('must keep the contract', () => {
     const before = { ...upgradeModule('a', 'b').facts, version: 2 }
     expect(() => patchOf(classModule(), before)).toThrow(
-      'new.ts is not a patch of Shop, because its contract differs from version 2: it has the new method a. A changed contract needs an upgrade (defineUpgrade).'
+      'new.ts is neither a patch nor an extension of Shop, because its contract differs from version 2: it has the new method a. A changed contract needs an upgrade (defineUpgrade).'
     )
     expect(() => patchOf(classModule(), before, true)).toThrow('or add it with --from 2=<module>.')
   })
 
   it.each([
     [
-      'with JSON Schemas',
+      'with methods',
       classModule(),
       ['as in version 2. Check yourself that conditions in code, such as refine, have not changed.']
     ],
-    ['without JSON Schemas', twoQueries, ['the validators of count, list, which have no JSON Schema.']],
     ['without methods', withMethods(), []]
   ])('says what the author must compare in a contract %s', (_, module, hints) => {
     expect(patchOf(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))

@@ -356,7 +356,7 @@ function describeMissingUpgrade(sourceVersion: number, { reverts }: Descriptor):
   if (reverts === 'snapshot')
     return `REVERTS version ${sourceVersion}: a program that has committed it returns to its SNAPSHOT once its operator approves, and then LACKS all newer writes, which are set aside; other classes roll back by their reverse transform or twin`
   return reverts
-    ? `REVERTS version ${sourceVersion}: peers that have committed it roll back as soon as their groups allow, by its reverse transform or its twin, and LOSE what such a rollback loses`
+    ? `REVERTS version ${sourceVersion}: peers that have committed it roll back as soon as their groups allow, by its reverse transform, by its twin or on the state of an extension, and LOSE what such a rollback loses`
     : `has NO upgrade from version ${sourceVersion}: a peer that has committed it stays there until a later repair has one`
 }
 
