@@ -166,10 +166,19 @@ describe('instar dev with a class', { timeout }, () => {
     expect((await fetch(targets.url)).ok).toBe(true)
   })
 
+  test('releases an added argument as an extension, and keeps the state', async () => {
+    await edit('tally.ts', '[z.string()]', '[z.string(), z.string().optional()]')
+    await dev.next('released')
+    const [, version = ''] = /calls to version (\d+)/.exec((await dev.next('notice')).message) ?? []
+    const headers = { 'content-type': 'application/json', 'instar-version': version }
+    const response = await fetch(`${ready.peers[0]!.http}/add`, { method: 'POST', headers, body: '["", "more"]' })
+    expect(await response.text()).toBe('1245')
+  })
+
   test('offers to start afresh after a change of the contract', async () => {
-    await edit('tally.ts', '[z.string()]', '[]')
+    await edit('tally.ts', '[z.string(), z.string().optional()]', '[]')
     expect((await dev.next('notice')).message).toContain('The contract of Tally has changed')
-    expect(await call(0, 'add', '')).toBe('1245')
+    expect(await call(0, 'add', '')).toBe('2245')
     await dev.next('ready', 'f')
     expect(await call(0, 'add')).toBe('1004')
   })

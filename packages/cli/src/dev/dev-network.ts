@@ -1,4 +1,4 @@
-// The network of `instar dev`. All peers run the *base*: version 1, or its newest patch. An upgrade is the version above the base. Each
+// The network of `instar dev`. All peers run the *base*: version 1, or its newest patch or extension. An upgrade is the version above the base. Each
 // peer introduces it, but installs it only when its policy allows that, and then stays on trial, so that it can roll back.
 //
 // After a save, the upgraded peers roll back, a new base supersedes the upgrade, the new upgrade follows, and the same peers upgrade again.
@@ -60,7 +60,7 @@ export class DevNetwork {
   constructor(classes: Code['classes'], init: DevNetworkInit) {
     this.#init = init
     this.#code = { classes, upgrade: [] }
-    this.#publisher = new Publisher(init.directory, classes, init.io)
+    this.#publisher = new Publisher(init.directory, init.io)
   }
 
   get running(): DevPeer[] {
@@ -91,16 +91,26 @@ export class DevNetwork {
     })
   }
 
-  /** Says why the classes are no patches of the running ones, or returns undefined. */
+  /** Says why the classes are no patches or extensions of the running ones, or returns undefined. */
   differenceTo({ classes }: Code): string | undefined {
     if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
     for (const [i, { facts: old }] of this.#code.classes.entries()) {
       const { contract, state } = (classes[i] as BuiltClass).facts
-      const { difference } = compareContracts(old.contract, contract)
-      if (difference !== undefined) return `The contract of ${old.newClass} has changed: ${difference}`
+      const { difference, additions } = compareContracts(old.contract, contract)
+      if (difference !== undefined && additions === undefined)
+        return `The contract of ${old.newClass} has changed: ${difference}`
       if (state !== old.state) return `${old.newClass} has another kind of state`
     }
     return undefined
+  }
+
+  /** Whether one of the classes adds to its running contract. */
+  isExtendedBy({ classes }: Code): boolean {
+    return classes.some(
+      ({ facts }) =>
+        compareContracts(findClass(this.#code.classes, facts.newClass).facts.contract, facts.contract).additions !==
+        undefined
+    )
   }
 
   /** Releases the modules that have changed, and waits until the running peers have them. Returns false if there is nothing to do. */
@@ -182,7 +192,13 @@ export class DevNetwork {
 
   async #publish(modules: readonly BuiltClass[], staysOnTrial: boolean): Promise<number> {
     const peer = this.#first()
-    return this.#publisher.publish(peer.control, { title: titleOf(modules), modules, after: this.base, staysOnTrial })
+    return this.#publisher.publish(peer.control, {
+      title: titleOf(modules),
+      modules,
+      after: this.base,
+      classes: this.#code.classes,
+      staysOnTrial
+    })
   }
 
   #first(): DevPeer {
@@ -259,6 +275,8 @@ interface Release {
   readonly modules: readonly BuiltClass[]
   /** The version that the peers run. The release supersedes all later ones. */
   readonly after: number
+  /** The classes of that version. */
+  readonly classes: readonly BuiltClass[]
   /** Whether the trial lasts as long as a descriptor allows, so that a peer can roll back. */
   readonly staysOnTrial: boolean
 }
@@ -283,27 +301,25 @@ class Publisher {
   newest = 1
   readonly #directory: string
   readonly #io: Io
-  readonly #classes: readonly BuiltClass[]
 
-  /** @param classes the classes of version 1. Patches keep their contracts */
-  constructor(directory: string, classes: readonly BuiltClass[], io: Io) {
+  constructor(directory: string, io: Io) {
     this.#directory = directory
-    this.#classes = classes
     this.#io = { ...io, result: () => undefined }
   }
 
   /** Gives the next version to a peer that knows the newest one, and returns its number. @throws InstarError BadInput */
-  async publish(client: ControlClient, { title, modules, after, staysOnTrial }: Release): Promise<number> {
+  async publish(client: ControlClient, { title, modules, after, classes, staysOnTrial }: Release): Promise<number> {
     const io = this.#io
     const trust = await readTrust(client, io.now())
     const { log, trusted } = trust
     const [status, keystore] = await Promise.all([client.status(), loadKeystore(join(this.#directory, 'keys'), {})])
+    const from = upgradePathOf(log, stableChannel).findLast(each => each <= after) ?? 1
     const draft = await draftUpgrade({
-      ...{ ...terms, title, modules, log, status },
-      published: { at: async name => this.#classNamed(name) },
-      place: placeAfter(log, {
-        [stableChannel]: upgradePathOf(log, stableChannel).findLast(each => each <= after) ?? 1
-      }),
+      ...{ ...terms, title, log, status },
+      // No peer runs a superseded version, so the modules need no other source version.
+      modules: modules.map(module => ({ ...module, from, isImplied: true })),
+      published: { at: async name => findClass(classes, name) },
+      place: placeAfter(log, { [stableChannel]: from }),
       // For a rollback, the new host would also load the old code, and repeat its output.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
@@ -326,10 +342,10 @@ class Publisher {
     this.newest = built.descriptor.version
     return this.newest
   }
+}
 
-  #classNamed(name: string): BuiltClass {
-    const found = this.#classes.find(each => each.facts.newClass === name)
-    invariant(found !== undefined, 'a network of instar dev keeps its classes')
-    return found
-  }
+function findClass(classes: readonly BuiltClass[], name: string): BuiltClass {
+  const found = classes.find(each => each.facts.newClass === name)
+  invariant(found !== undefined, 'a network of instar dev keeps its classes')
+  return found
 }

@@ -8,7 +8,7 @@ import pLimit from 'p-limit'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
-import type { Lines, Style } from '../output/lines.js'
+import { splitListing, type Lines, type Style } from '../output/lines.js'
 import { DevNetwork, type DevOptions } from './dev-network.js'
 import type { DevPeer } from './dev-peer.js'
 import type { PeerOutput } from './follow-log.js'
@@ -116,6 +116,7 @@ export class DevSession {
         )
         return
       }
+      const isExtended = network.isExtendedBy(code)
       this.#screen.progress('Releasing…')
       if (!(await network.release(code))) {
         this.#screen.done('unchanged', 'The peers already run this code.', network)
@@ -123,6 +124,11 @@ export class DevSession {
       }
       const versions = `v${network.base}${network.upgrade === undefined ? '' : ` and its upgrade v${network.upgrade}`}`
       this.#screen.done('released', `Released ${versions} in ${Math.round(performance.now() - savedMs)} ms.`, network)
+      if (isExtended)
+        this.#screen.notice(
+          `Only calls to version ${network.base} or later get the added fields and arguments.`,
+          `  Send the header Instar-Version: ${network.base}, or press f to start afresh, with an empty state.`
+        )
     })
   }
 
@@ -282,7 +288,13 @@ class DevScreen {
     const io = this.#io
     const message = messageOf(thrown).replaceAll(` ${io.cwd}${sep}`, ' ').replace(`${io.cwd}${sep}`, '')
     const code = thrown instanceof InstarError ? thrown.code : 'Internal'
-    io.result({ type: 'failed', code, message }, () => [io.style('red', `✗ ${message}`), excerptsOf(thrown), advice])
+    const [first, ...listing] = splitListing(thrown, message)
+    io.result({ type: 'failed', code, message }, () => [
+      io.style('red', `✗ ${first}`),
+      listing,
+      excerptsOf(thrown),
+      advice
+    ])
   }
 
   output(network: DevNetwork, peer: DevPeer, output: PeerOutput): void {
