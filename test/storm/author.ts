@@ -35,7 +35,18 @@ import {
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Breach } from './promises.js'
-import { className, classOf, contractOf, edited, merged, programOf, type edits, type Sources } from './sources.js'
+import {
+  className,
+  classOf,
+  contains,
+  contractOf,
+  edited,
+  merged,
+  programOf,
+  type ContractName,
+  type edits,
+  type Sources
+} from './sources.js'
 import { minuteMs, type Code, type World } from './world.js'
 
 /** What the author changes in a release, and the options of the command. */
@@ -45,8 +56,11 @@ export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
   readonly edit?: (typeof edits)[number] | undefined
   /** Without channels: a further flag for a program, or a twin for a class. With channels: a new contract for a class. */
   readonly hasExtra?: boolean
+  /** Whether a class gets a further method, unless it migrates. */
+  readonly extends?: boolean | undefined
   readonly back?: 'exact' | 'none' | undefined
   readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
+  readonly retireAfter?: number
   readonly channel?: string | undefined
 }
 
@@ -169,7 +183,7 @@ export class Author {
 
   /** Runs `instar release --instar`. */
   update(peer: SimulatedPeer, isBad: boolean): void {
-    const release = `0.4.${++this.#lastId}`
+    const release = `0.5.${++this.#lastId}`
     if (isBad) this.#world.badUpdates.add(release)
     const { nowMs, deadline, deadlineSpread } = this.terms({})
     const schedule = {
@@ -183,7 +197,7 @@ export class Author {
     )
   }
 
-  terms({ back, schedule }: Change): ReleaseTerms {
+  terms({ back, schedule, retireAfter = dayMs }: Change): ReleaseTerms {
     const strategies = {
       rolling: { type: 'rolling', maxUnavailable: 1 },
       eager: { type: 'eager' },
@@ -193,7 +207,7 @@ export class Author {
     return {
       ...{ title: 'storm', notes: '', nowMs: this.#world.simulation.wallMs(), back },
       ...{ schedule: { strategy, bundles: [], hints: [] }, deadline: 7 * dayMs, deadlineSpread: 10 * minuteMs },
-      ...{ stable: minuteMs, probation: 20_000, retireAfter: dayMs }
+      ...{ stable: minuteMs, probation: 20_000, retireAfter }
     }
   }
 
@@ -243,7 +257,7 @@ export class Author {
         : { ...options, had: { ...this.#earlierNames(sources), [otherSteps]: 'none' } }
     const { reads = [] } = options
     const unread = reads.filter(
-      each => this.#lackedAt(each, sources).length > 0 || this.#world.sourcesAt(each).format !== sources.format
+      each => this.#lackedAt(each, sources).length > 0 || !contains(sources, this.#world.sourcesAt(each))
     )
     return withOptions(
       { ...options, reads: reads.filter(each => !unread.includes(each)) },
@@ -285,6 +299,7 @@ export class Author {
     const hasExtra = change.hasExtra === true && !this.#hasChannels
     const sources: Sources = {
       format: !this.#isProgram && change.migrates && (!this.#hasChannels || change.hasExtra) ? id : base.format,
+      added: !this.#isProgram && change.extends && !change.migrates ? [...(base.added ?? []), id] : base.added,
       run: hasExtra && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run,
       folder: [
         ...old.folder,
@@ -293,14 +308,15 @@ export class Author {
       needs: [...old.needs, ...(change.migrates ? [id] : [])],
       reads: this.#readBy([...parents, ...named, ...(options.reads ?? [])])
     }
-    const code = { id, format: sources.format, folder: sources.folder, flaw: change.flaw, flawAt: change.flawAt }
+    const { format, added, folder } = sources
+    const code = { id, format, added, folder, flaw: change.flaw, flawAt: change.flawAt }
     // The transform of a repair also does what only superseded versions did, unless it starts from a contract that came later.
     const ofContract = [...this.#world.sources.values()].find(each => each.format === base.format)!.needs
     const own = sources.needs.filter(each => change.migrates && ![...settled, ...ofContract].includes(each))
     const modules = [undefined, ...named].map(from => {
       if (this.#isProgram) return { ...this.#program(code, hasExtra ? sources.run : undefined), from }
       const converts = from === undefined ? own : this.#lackedAt(from, sources)
-      return { ...this.#class({ ...code, converts }, (from === undefined ? base : at(from)).format, hasExtra), from }
+      return { ...this.#class({ ...code, converts }, from === undefined ? base : at(from), hasExtra), from }
     })
     return { sources, draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge) }
   }
@@ -321,7 +337,8 @@ export class Author {
   }
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
-    if (program === undefined) return classOf(bundle, this.#world.codes.get(bundle)!.format)
+    const code = this.#world.codes.get(bundle)
+    if (program === undefined) return classOf(bundle, code!.format, code!.added)
     const { facts, ...module } = classOf(bundle, 0)
     return withoutUpgrade({ ...module, facts: { ...facts, state: 'directory' }, builtProgram: programOf(program, []) })
   }
@@ -334,25 +351,25 @@ export class Author {
     }
   }
 
-  #class(code: Code, oldFormat: number, isTwin: boolean): Source {
-    const module = classOf(this.#bundle(code, oldFormat), code.format)
+  #class(code: Code, old: ContractName, isTwin: boolean): Source {
+    const module = classOf(this.#bundle(code, old), code.format, code.added)
     const upgrade = {
       kind: 'upgrade',
       oldClass: className,
-      oldContract: contractOf(oldFormat),
+      oldContract: contractOf(old.format, old.added),
       transform: 'whole'
     } as const
     const ways = isTwin
       ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
       : ({ future: 'direct', past: 'direct' } as const)
-    const compatible = oldFormat === code.format
-    const isPatch = compatible && code.converts!.length === 0
-    const facts = isPatch ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
+    const compatible = contains(code, old) && contains(old, code)
+    const isPlain = contains(code, old) && code.converts!.length === 0
+    const facts = isPlain ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
     return { entry: `release-${code.id}`, readModule: () => Promise.resolve({ ...module, facts }) }
   }
 
-  #bundle(code: Code, oldFormat = code.format): string {
-    const bundle = sha256Hex(JSON.stringify([code, oldFormat]))
+  #bundle(code: Code, { format, added = [] }: ContractName = code): string {
+    const bundle = sha256Hex(JSON.stringify([code, format, ...added]))
     this.#world.codes.set(bundle, code)
     return bundle
   }

@@ -1,6 +1,9 @@
 // What the author of the storm writes, and what a build makes of it. Each step or transform has the id of the release that added it.
 import { sha256Hex, type Program } from '@instar/core'
 import type { BuiltClass, BuiltProgram } from '@instar/planner'
+import { defineContract, query } from '@instar/simulator-runtime'
+import { describeContract } from '@instar/simulator-runtime/derive'
+import * as z from 'zod'
 
 /** A file in a program's folder of steps. Its name starts with its id. */
 export interface StepFile {
@@ -13,6 +16,8 @@ export interface StepFile {
 export interface Sources {
   /** Names the contract of a class. */
   readonly format: number
+  /** The ids of the releases that have added a method to that contract. */
+  readonly added?: readonly number[] | undefined
   readonly run: readonly string[]
   readonly folder: readonly StepFile[]
   /** The steps or transforms that the code expects. */
@@ -63,16 +68,29 @@ export function programOf(program: Program, folder: readonly StepFile[]): BuiltP
   return { program: { ...(folder.length > 0 && { migrations: 'steps' }), ...program }, steps, bundles: [], hints: [] }
 }
 
-export function contractOf(format: number): BuiltClass['facts']['contract'] {
-  return { name: className, methods: [{ name: `get${format}`, kind: 'query' }] }
+const method = query(z.tuple([]), z.int())
+
+export function contractOf(format: number, added: readonly number[] = []): BuiltClass['facts']['contract'] {
+  const names = [`get${format}`, ...added.map(id => `has${id}`)]
+  const methods = Object.fromEntries(names.map(name => [name, method]))
+  const types = describeContract(defineContract(className, methods))
+  return { name: className, methods: names.map(name => ({ name, kind: 'query' })), types }
 }
 
-export function classOf(bundle: string, format: number): BuiltClass {
-  const facts = { kind: 'class', newClass: className, contract: contractOf(format), state: 'managed' } as const
+export function classOf(bundle: string, format: number, added?: readonly number[]): BuiltClass {
+  const facts = { kind: 'class', newClass: className, contract: contractOf(format, added), state: 'managed' } as const
   return {
     built: { bundle, entry: `${bundle.slice(0, 8)}.js` } as BuiltClass['built'],
     facts: { ...facts, transform: 'none', compatible: false },
     source: 'the module',
     hints: []
   }
+}
+
+/** The parts of the sources that make up the contract of a class. */
+export type ContractName = Pick<Sources, 'format' | 'added'>
+
+/** Whether a contract has all methods of another one. */
+export function contains({ format, added = [] }: ContractName, other: ContractName): boolean {
+  return format === other.format && (other.added ?? []).every(id => added.includes(id))
 }

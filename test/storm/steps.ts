@@ -72,6 +72,7 @@ const step = (weight: number, fields: object) => ({
 const changeFields = {
   ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
   ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
+  extends: fc.boolean(),
   edit: sometimes(fc.constantFrom(...edits)),
   schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
 }

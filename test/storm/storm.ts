@@ -306,7 +306,7 @@ export class Storm {
     const { log, badUpdates } = this.world
     const { config, halted } = peer.state
     const update = log.findLast(({ version, descriptor }) => descriptor.instar && !supersederOf(log, version))
-    const release = update?.descriptor.instar?.release ?? '0.4.0'
+    const release = update?.descriptor.instar?.release ?? '0.5.0'
     const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
     const isUpdated = !isWanted || (canRun(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
     const { channel } = this.promises.operators[peer.index]!

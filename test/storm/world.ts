@@ -36,6 +36,7 @@ const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with st
 export interface Code {
   readonly id: number
   readonly format: Sources['format']
+  readonly added?: Sources['added']
   readonly folder?: readonly StepFile[]
   /** The ids of the changes that its transform makes. A negative id takes a change back. */
   readonly converts?: readonly number[]
@@ -110,7 +111,7 @@ export class World {
       timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 5 * minuteMs },
       // Every fourth peer has not opted in to updates of Instar.
       config: ({ index, disk }) => ({
-        ...{ instar: disk.instar ?? '0.4.0', programs: platform, holdMs: 30_000 },
+        ...{ instar: disk.instar ?? '0.5.0', programs: platform, holdMs: 30_000 },
         ...(index % 4 < 3 && { updates: platform })
       }),
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
