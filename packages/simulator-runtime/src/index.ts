@@ -65,13 +65,6 @@ export { translate, type SharedRoutes, type Translators } from './definition/tra
 export {
   defineUpgrade,
   type DerivedUpgradeInit,
-  type Disallow,
-  type DirectInit,
-  type InterceptorInit,
-  type ShadowedInit,
-  type SimulationClass,
-  type SimulationDefinition,
-  type SimulationInit,
   type Transform,
   type TransformStates,
   type UpgradeDefinition,
@@ -88,6 +81,15 @@ export type {
   ReverseStates,
   ReverseTransform
 } from './definition/reverse.js'
+export type {
+  Disallow,
+  DirectInit,
+  InterceptorInit,
+  ShadowedInit,
+  SimulationClass,
+  SimulationDefinition,
+  SimulationInit
+} from './definition/simulation.js'
 export { timerCaller, type TimerOptions } from './definition/timer.js'
 export type { HealthDefinition, HealthInit } from './definition/health.js'
 export type { EntriesTransform, EntryTransform, EntryTransformStates } from './definition/entries.js'

@@ -164,6 +164,8 @@ export interface ReverseStep extends Omit<UpgradeStep, 'transform'> {
   readonly program?: ProgramPlan
   /** The version that the object rolls back from. `to` is the version that it rolls back to. */
   readonly from: number
+  /** The id of the contract of version `from`. */
+  readonly contractId?: string | undefined
 }
 
 /** One of `transformKinds`. */

@@ -248,11 +248,12 @@ export function planBack(state: PeerState, version: number, before: number): Hos
 }
 
 /** Returns the step that converts the state of version `from` back to version `to`. */
-function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: ClassAt): ReverseStep {
+function reverseStep({ log, config, lineage }: Readonly<PeerState>, from: ClassAt, to: ClassAt): ReverseStep {
   return {
     from: from.codeVersion,
     to: to.codeVersion,
     chainId: chainIdPrefix(log, to.codeVersion) ?? '',
+    contractId: lineage && contractIdAt(log, lineage, from.revision),
     fromRevision: from.revision,
     toRevision: to.revision,
     ...codeOfStep(config, from.upgrade, to.upgrade)

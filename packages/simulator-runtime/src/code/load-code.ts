@@ -4,6 +4,7 @@ import type { Transform, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
+import type { CallConverter } from '../derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
   mappingOf,
@@ -38,7 +39,7 @@ export interface LoadedCode {
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
-type ReverseCode = Omit<ReverseDefinition, 'loses'>
+type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: CallConverter | undefined }
 
 export interface StepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
@@ -108,7 +109,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   const reverse = new Map<number, ReverseCode>()
   for (const step of plan.reverse ?? [])
     if (step.program === undefined)
-      reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, reverseOf))
+      reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, reverseCode))
   return { object, past, future, steps, mappings, reverse, readByOld, old }
 }
 
@@ -167,6 +168,10 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
     'BundleLoadFailed',
     `The ${shadowing.role} simulation object of version ${shadowing.revision} of ${plan.className} (${shadowing.model}) cannot be used with a program. Use a direct one or an interceptor.`
   )
+}
+
+function reverseCode(definition: Definition): ReverseCode {
+  return { ...reverseOf(definition), toOldCall: upgradeOf(definition).derivation?.toOldCall }
 }
 
 function stepCode(definition: Definition, step: UpgradeStep): StepCode {

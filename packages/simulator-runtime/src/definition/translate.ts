@@ -1,7 +1,7 @@
 import type { Contract, DelegateOf, Method, ObjectOf } from '../contract/contract.js'
 import { counterpartIn, isGrpcStream, type GrpcSide } from '../contract/grpc.js'
 import type { SimulationContext } from './context.js'
-import type { SimulationClass } from './define-upgrade.js'
+import type { SimulationClass } from './simulation.js'
 
 /** For each route of one version, a function that answers it by calling the routes of the other version. */
 export type Translators<Serves extends Contract, Delegate extends Contract> = {

@@ -8,11 +8,21 @@
 
 import type { Contract } from '../contract/contract.js'
 import type { Change, StoredTypes } from '../definition/change.js'
-import type { SimulationDefinition, UpgradeDefinition } from '../definition/define-upgrade.js'
+import type { EntriesTransform } from '../definition/entries.js'
+import type { ReverseDefinition } from '../definition/reverse.js'
+import type { SimulationDefinition } from '../definition/simulation.js'
 import { Converters } from './converters.js'
 import { compareRoots, UnexplainedDifferences, type Comparison } from './differences.js'
 import { Linker, listLinks, type Link, type Pair } from './link.js'
-import { deriveSimulation, linkMethods, type MethodOptions, type MethodPair } from './methods.js'
+import {
+  createCallConverter,
+  deriveSimulation,
+  linkMethods,
+  listInputs,
+  type CallConverter,
+  type MethodOptions,
+  type MethodPair
+} from './methods.js'
 import { assertChanges, assertOptions } from './options.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import { listShapes, mapNested, mapValues, type Shape } from './shapes/shape.js'
@@ -31,6 +41,7 @@ export { differenceLines, type Comparison, type Difference } from './differences
 export interface Derivation {
   /** The methods that both versions have, unless both are written by hand. */
   readonly methods: readonly MethodPair[]
+  readonly toOldCall: CallConverter
   /** The names in `stored`. */
   readonly stored: readonly string[]
   readonly findStored: FindStored
@@ -61,7 +72,7 @@ export interface DeriveOptions extends MethodOptions {
 export function deriveUpgrade(
   contracts: Pair<Contract>,
   options: DeriveOptions
-): DerivedSimulations & Pick<UpgradeDefinition, 'entries' | 'reverse'> {
+): DerivedSimulations & { readonly entries?: EntriesTransform; readonly reverse?: ReverseDefinition } {
   assertOptions(contracts, options)
   const linker = new Linker(options.changes)
   const shapes = { old: inspectContract(contracts.old), new: inspectContract(contracts.new) }
@@ -102,10 +113,12 @@ function deriveSimulations(
     args: converters.compile(each.args),
     result: converters.compile(each.result)
   }))
+  const inputs = { old: listInputs(contracts.old), new: listInputs(contracts.new) }
   const simulate = (role: 'past' | 'future') =>
-    deriveSimulation(role, contracts, methods, { ...options, convert: converters.convert })
+    deriveSimulation(role, methods, inputs, { ...options, convert: converters.convert })
   const derivation = {
     methods,
+    toOldCall: createCallConverter(methods, inputs),
     stored: [],
     findStored: () => undefined,
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),

@@ -23,7 +23,7 @@ export interface Difference {
   readonly what: string
   /** The code that would explain it, with `…` for the parts that only the author knows. */
   readonly stub: string
-  /** True if a validator cannot be inspected, so that there may be no difference. */
+  /** True if a validator cannot be inspected or only its code differs, so that there may be no difference. */
   readonly isUncertain: boolean
 }
 
@@ -69,7 +69,7 @@ export function compareRoots(roots: readonly Root[], changes: readonly TypeChang
     path,
     what: note.what,
     stub: writeStub(unexplained.filter(each => each.owner.link === owner.link)),
-    isUncertain: note.kind === 'opaque'
+    isUncertain: note.kind === 'opaque' || note.isInCode === true
   }))
   return { additions: [...additions.values()], differences }
 }

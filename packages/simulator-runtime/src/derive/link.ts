@@ -6,11 +6,13 @@
 import type { Change } from '../definition/change.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
+  conditionInCode,
   expandUnion,
   isNullish,
   isOptional,
   listOptions,
   mergeConstraints,
+  normalization,
   shapeWords,
   unwrap,
   type Constraints,
@@ -59,6 +61,8 @@ export interface Note {
   /** Completes a sentence that begins with the path. */
   readonly what: string
   readonly step?: string
+  /** Set if only a rule in code differs. A patch may change such code. */
+  readonly isInCode?: boolean
   /** The field that only one of the shapes has. */
   readonly field?: Partial<Pair<string>>
 }
@@ -283,7 +287,10 @@ function compareConstraints(old: Constraints, next: Constraints): Note[] {
     notes.push({ kind: after < before === (side === 'min') ? 'wider' : 'narrower', what })
   }
   const onlyIn = ({ rules = [] }: Constraints, other: Constraints) => rules.filter(each => !other.rules?.includes(each))
-  for (const rule of onlyIn(next, old)) notes.push({ kind: 'narrower', what: `has a new rule (${rule})` })
-  for (const rule of onlyIn(old, next)) notes.push({ kind: 'wider', what: `has lost a rule (${rule})` })
+  const isInCode = (rule: string): boolean => rule === conditionInCode || rule === normalization
+  for (const rule of onlyIn(next, old))
+    notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })
+  for (const rule of onlyIn(old, next))
+    notes.push({ kind: 'wider', what: `has lost a rule (${rule})`, isInCode: isInCode(rule) })
   return notes
 }

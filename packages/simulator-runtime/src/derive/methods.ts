@@ -5,7 +5,7 @@ import type { Contract } from '../contract/contract.js'
 import { Disallowed } from '../definition/call-refusal.js'
 import type { Convert, MethodsByHand } from '../definition/change.js'
 import type { SimulationContext } from '../definition/context.js'
-import type { SimulationDefinition } from '../definition/define-upgrade.js'
+import type { SimulationDefinition } from '../definition/simulation.js'
 import { unchanged, type Conversion } from './converters.js'
 import { compareRoots, type Comparison, type Difference, type Root } from './differences.js'
 import { findNewName, type Link, type Linker, type Pair } from './link.js'
@@ -15,6 +15,7 @@ import { andThen, findLostItem, issueWords, withoutTransforms, type MaybePromise
 
 type Role = 'past' | 'future'
 type Validator = StandardSchemaV1['~standard']
+type Inputs = ReadonlyMap<string, Validator>
 type Arguments = readonly unknown[]
 
 /** What the author says about methods. */
@@ -76,21 +77,18 @@ const roles = {
 /** Returns the simulation object of one role. It refuses each method that has neither a partner nor code by hand. */
 export function deriveSimulation(
   role: Role,
-  contracts: Pair<Contract>,
   methods: readonly MethodPair[],
+  inputs: Pair<Inputs>,
   { convert, [role]: given = {} }: MethodOptions & { readonly convert: Convert }
 ): SimulationDefinition {
   class Derived {
     constructor(readonly ctx: SimulationContext<Contract>) {}
   }
-  const { served, delegate } = roles[role]
-  const [inputs, delegateInputs] = [listInputs(contracts[served]), listInputs(contracts[delegate])]
+  const { served } = roles[role]
   const disallow: Record<string, string> = {}
-  for (const [name, own] of inputs) {
+  for (const name of inputs[served].keys()) {
     const pair = methods.find(each => each[served] === name)
-    const method = Object.hasOwn(given, name)
-      ? given[name]
-      : pair && deriveMethod(role, pair, own, delegateInputs.get(pair[delegate]) as Validator)
+    const method = Object.hasOwn(given, name) ? given[name] : pair && deriveMethod(role, pair, inputs)
     if (typeof method !== 'function') disallow[name] = method ?? `${refusalStart(role)} lacks this method`
     else
       Object.defineProperty(Derived.prototype, name, {
@@ -100,11 +98,11 @@ export function deriveSimulation(
         }
       })
   }
-  return { model: 'direct', implementation: Derived, disallow, inputs }
+  return { model: 'direct', implementation: Derived, disallow, inputs: inputs[served] }
 }
 
 /** Returns the validator of the arguments of each method, without its transforms. */
-export function listInputs(contract: Contract): Map<string, Validator> {
+export function listInputs(contract: Contract): Inputs {
   const shapes = inspectContract(contract)
   return new Map(
     Object.entries(contract.methods).map(([name, { input }]) => [
@@ -118,24 +116,37 @@ function refusalStart(role: Role): string {
   return role === 'past' ? 'this peer has upgraded, and the new version' : 'this peer still runs the old version, which'
 }
 
-/** @param own validates the caller's arguments @param other validates the delegate's arguments */
-function deriveMethod(role: Role, pair: MethodPair, own: Validator, other: Validator) {
-  const { delegate, inward, outward } = roles[role]
+function deriveMethod(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
+  const { delegate, outward } = roles[role]
   const [name, convertResult] = [pair[delegate], pair.result[outward]]
-
-  function convertArguments(args: Arguments): MaybePromise<Arguments> {
-    return andThen(other.validate(pair.args[inward](args)), valid => {
-      if (valid.issues)
-        throw new Disallowed(`${refusalStart(role)} refuses the arguments (${issueWords(valid.issues)})`)
-      return andThen(
-        assertRoundTrip(args, pair.args[outward](valid.value) as Arguments),
-        () => valid.value as Arguments
-      )
+  const convertArguments = createArgumentConverter(role, pair, inputs)
+  return (args: Arguments, ctx: SimulationContext<Contract>): unknown =>
+    andThen(convertArguments(args), converted => {
+      const result = ctx.delegate[name]?.(...converted)
+      return convertResult === unchanged ? result : result?.then(convertResult)
     })
-  }
+}
 
-  // R8: the delegate must get all that the caller has given.
-  function assertRoundTrip(args: Arguments, returned: Arguments): MaybePromise<void> {
+/** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
+export type CallConverter = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
+
+/** Returns the converter for the timers and queued calls that a rollback finds. */
+export function createCallConverter(methods: readonly MethodPair[], inputs: Pair<Inputs>): CallConverter {
+  return async (method, args) => {
+    const pair = methods.find(each => each.new === method && !each.byHand.future)
+    const valid = await inputs.new.get(method)?.validate(args)
+    if (pair === undefined || valid === undefined || valid.issues !== undefined) return undefined
+    return { method: pair.old, args: await createArgumentConverter('future', pair, inputs)(valid.value as Arguments) }
+  }
+}
+
+/** Returns a function that converts valid arguments for the delegate. It throws `Disallowed` if the delegate would miss a part (R8). */
+function createArgumentConverter(role: Role, pair: MethodPair, inputs: Pair<Inputs>) {
+  const { served, delegate, inward, outward } = roles[role]
+  const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
+
+  function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
+    const returned = pair.args[outward](converted) as Arguments
     if (findLostItem(args, returned) === undefined) return
     // The missing part may be a default, which the validator fills in again.
     return andThen(own.validate(returned), valid => {
@@ -144,9 +155,11 @@ function deriveMethod(role: Role, pair: MethodPair, own: Validator, other: Valid
     })
   }
 
-  return (args: Arguments, ctx: SimulationContext<Contract>): unknown =>
-    andThen(convertArguments(args), converted => {
-      const result = ctx.delegate[name]?.(...converted)
-      return convertResult === unchanged ? result : result?.then(convertResult)
+  return (args: Arguments): MaybePromise<Arguments> =>
+    andThen(other.validate(pair.args[inward](args)), valid => {
+      if (valid.issues)
+        throw new Disallowed(`${refusalStart(role)} refuses the arguments (${issueWords(valid.issues)})`)
+      const converted = valid.value as Arguments
+      return andThen(assertRoundTrip(args, converted), () => converted)
     })
 }

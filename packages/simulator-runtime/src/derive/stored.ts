@@ -13,7 +13,7 @@ import { listShapes, mapNested, type Shape } from './shapes/shape.js'
 import { findFlaw, findLoss } from './values.js'
 
 /** The converters of the entries below one name of `stored`. */
-export interface StoredType extends Conversion {
+interface StoredType extends Conversion {
   readonly name: string
   /** Whether a change within the type has `removed` or `loses`. */
   readonly losesOnPurpose: boolean

@@ -7,7 +7,7 @@ import { Layer } from '../state/layer.js'
 import type { StoredMeta } from '../state/meta.js'
 import { asideSpaceOf, deleteOtherSpaces, notesPrefixOf, prefixOf, spacesOf } from '../state/spaces.js'
 import { changesOf, type Made, type StateChange } from './changes.js'
-import { handBackPendingCalls } from './pending-calls.js'
+import { maybeHandBackPendingCalls } from './pending-calls.js'
 import { firstRecord, initialize, readRecord, settleRecord, writeRecord, type RecordInit } from './record.js'
 import { entryByEntry, runTransform, viewOf, type TransformWork } from './transform.js'
 
@@ -24,7 +24,7 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
     const to = change.to.current
     try {
       if (change.made !== undefined) await transform(init, change, change.made, stored.meta)
-      if (init.plan.undoneExtensions !== undefined) await handBackPendingCalls(init, init.code.object, change.from)
+      await maybeHandBackPendingCalls(init, init.code, change)
       stored = await change.record()
       const { step } = change
       if (step !== undefined && !('transform' in step && step.transform === 'none'))

@@ -209,7 +209,16 @@ export class TestPlans {
   #reverseStep(from: number): ReverseStep {
     const { fromRevision, toRevision } = this.#stepTo(from)
     const to = from - 1
-    return { ...ref(from), from, to, chainId: chainIdOf(to), fromRevision: toRevision, toRevision: fromRevision }
+    const contractId = contractIdOf(contractOf(this.#definitionOf(from)))
+    return {
+      ...ref(from),
+      from,
+      to,
+      chainId: chainIdOf(to),
+      contractId,
+      fromRevision: toRevision,
+      toRevision: fromRevision
+    }
   }
 
   #rollback({ current, onTrial, before }: ServedVersions): { rollback?: Rollback } {

@@ -71,6 +71,12 @@ describe('two contracts', () => {
     expect(compare(returning(create()), returning(create()))).toEqual([])
   })
 
+  it('may be the same if only their code differs, so that a patch can add a condition', () => {
+    const [old, next] = [taking(z.tuple([text])), taking(z.tuple([text.trim().refine(Boolean)]))]
+    const { differences } = compareContractTypes(describeContract(old), describeContract(next))
+    expect(differences.map(each => each.isUncertain)).toEqual([true, true])
+  })
+
   it('are the same in two libraries', () => {
     const [old, next] = [
       z.object({ a: text.max(3).optional() }),

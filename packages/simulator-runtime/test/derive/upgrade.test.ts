@@ -18,7 +18,7 @@ import {
   type UpgradeDefinition
 } from '../../src/index.js'
 import { listSetAside } from '../../src/state/set-aside.js'
-import { createTestObject } from '../../src/testing/index.js'
+import { createTestNetwork, createTestObject } from '../../src/testing/index.js'
 
 const text = z.string()
 const OldIssue = z.object({ title: text, state: z.enum(['open', 'closed']) })
@@ -143,8 +143,12 @@ describe('derived simulation objects', () => {
   })
 
   it('use the methods that are written by hand', async () => {
-    const upgrade = defineUpgrade<typeof first, typeof second>({
-      ...parts,
+    const upgrade = defineUpgrade({
+      from: first,
+      to,
+      changes: [issue],
+      renamed: { get: 'find' },
+      stored: parts.stored,
       future: { purge: (_args, ctx) => ctx.delegate.forget('admin') },
       past: {
         forget: 'use purge',
@@ -162,6 +166,30 @@ describe('derived simulation objects', () => {
     await expect(v1.forget('1')).rejects.toThrow('use purge')
     expect(upgrade.derivation?.refusable).toEqual(['save'])
   })
+})
+
+it('converts the timers and queued calls of the new version in a rollback', async () => {
+  class Spreading extends Issues {
+    override async purge() {
+      for (const rank of [0, 7]) {
+        this.ctx.after('ben', second).save(`${rank}`, { ...next, rank })
+        this.ctx.setTimer(`${rank}`, second, { afterMs: 30_000 }).save(`${rank}`, { ...next, rank })
+      }
+    }
+  }
+  const directory = await mkdtemp(join(tmpdir(), 'instar-derive-'))
+  const node = {
+    versions: [defineClass(first, Issues), defineUpgrade({ ...parts, to: defineClass(second, Spreading) })]
+  } as const
+  const network = await createTestNetwork({ directory, nodes: { ada: node, ben: node } })
+  onTestFinished(() => network.close().then(() => rm(directory, { recursive: true })))
+  await network.change('ada', object => object.upgrade())
+  await network.at('ada', 2, second).purge()
+  await network.change('ada', object => object.rollBack(1, 'transform'))
+  await network.run(60_000)
+  for (const name of ['ada', 'ben'])
+    expect(await network.at(name, 1, first).dump()).toEqual({ '!issues!0': JSON.stringify(old) })
+  expect(network.queuedCalls).toBe(1)
 })
 
 describe('a derived transform', () => {

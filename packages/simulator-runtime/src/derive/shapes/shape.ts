@@ -41,7 +41,7 @@ export interface Constraints {
 }
 
 /** The validator from which a shape was read. */
-export interface Source {
+interface Source {
   readonly validator: StandardSchemaV1
   /** Identifies the validator, and then each validator from which it was made by adding a description or a condition. */
   readonly identities: readonly unknown[]
@@ -56,6 +56,9 @@ export interface Library<Node> {
 
 /** The rule for a function such as `refine`. Two such functions cannot be compared. */
 export const conditionInCode = 'a condition in code'
+
+/** The rule for a function such as `trim`, which gives the same value if it runs twice. */
+export const normalization = 'a normalization such as trim'
 
 /** Returns the shape of one value. */
 export function literal(value: unknown): Shape {

@@ -5,6 +5,7 @@ import {
   literal,
   mapValues,
   mergeConstraints,
+  normalization,
   optional,
   union,
   type Constraints,
@@ -120,7 +121,7 @@ function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => 
 
 function describeAction({ kind, type, requirement }: ValibotNode): Constraints {
   if (kind === 'metadata' || annotations.has(type)) return {}
-  if (kind !== 'validation') return normalizations.has(type) ? { rules: [type] } : { transforms: true }
+  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalization] } : { transforms: true }
   switch (type) {
     case 'non_empty':
       return bound('min', 1)

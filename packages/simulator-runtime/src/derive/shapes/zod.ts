@@ -5,6 +5,7 @@ import {
   literal,
   mapValues,
   mergeConstraints,
+  normalization,
   optional,
   union,
   type Constraints,
@@ -143,7 +144,7 @@ function describeCheck({ check, format, pattern, inclusive, value, minimum, maxi
     case 'custom':
       return { rules: [conditionInCode] }
     case 'overwrite':
-      return { rules: ['a normalization such as trim'] }
+      return { rules: [normalization] }
     default: {
       // The pattern of a built-in format, such as `email`, changes between releases of zod.
       const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value

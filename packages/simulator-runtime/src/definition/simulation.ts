@@ -1,0 +1,85 @@
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Contract, ObjectOf } from '../contract/contract.js'
+import type { ConfigOptions } from './config.js'
+import type { SimulationContext } from './context.js'
+import type { Initialize, ReadEntry } from './define-class.js'
+import type { NoOtherShadows, ShadowsOf } from './shadow.js'
+
+/** Methods that a simulation object always refuses. The value is the reason that callers see (R8). */
+export type Disallow<C extends Contract> = { readonly [M in keyof C['methods']]?: string }
+
+/** The class of a simulation object. It must implement every method (R6), except those in `disallow`. */
+export type SimulationClass<Delegate extends Contract, Methods> = new (
+  ctx: SimulationContext<Delegate, never>
+) => Methods
+
+/** Options of every simulation object. */
+interface SimulationOptions<Serves extends Contract, Refused> {
+  readonly disallow?: Refused & { readonly [M in Exclude<keyof Refused, keyof Serves['methods']>]: never }
+  readonly initialize?: Initialize
+  /** Checks the entries of the simulation object's own state. */
+  readonly readEntry?: ReadEntry
+}
+
+/** A simulation object that sees only the calls of its own version. This is the default. */
+export interface DirectInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
+  Serves,
+  Refused
+> {
+  readonly model?: 'direct'
+  readonly implementation: SimulationClass<Delegate, Omit<ObjectOf<Serves>, keyof Refused>>
+}
+
+/**
+ * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate serves the next version toward the
+ * running object. For every command `m` of the delegate, the simulation class needs a method `$m`, called a shadow. The shadow runs after
+ * the command, in the same atomic step.
+ */
+export interface ShadowedInit<
+  Delegate extends Contract,
+  Serves extends Contract,
+  Refused,
+  Instance
+> extends SimulationOptions<Serves, Refused> {
+  readonly model: 'shadowed'
+  readonly implementation: SimulationClass<
+    Delegate,
+    Instance & NoOtherShadows<Instance, Delegate> & Omit<ObjectOf<Serves>, keyof Refused> & ShadowsOf<Delegate, Serves>
+  >
+}
+
+/**
+ * A simulation object that also intercepts all calls to its delegate, which serves the version one step closer to the running one (R11). An
+ * interceptor has one class for each of the two versions, and both classes share one state. It cannot refuse any of the delegate's methods,
+ * so `disallow` applies only to the simulated version.
+ */
+export interface InterceptorInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
+  Serves,
+  Refused
+> {
+  readonly model: 'interceptor'
+  readonly implementation: SimulationClass<Delegate, Omit<ObjectOf<Serves>, keyof Refused>>
+  /** The class that intercepts calls to the delegate's version. */
+  readonly instead: SimulationClass<Delegate, ObjectOf<Delegate>>
+}
+
+/** A simulation class together with its options. If you need no options, pass the class directly. */
+export type SimulationInit<Delegate extends Contract, Serves extends Contract, Refused, Instance> =
+  | DirectInit<Delegate, Serves, Refused>
+  | ShadowedInit<Delegate, Serves, Refused, Instance>
+  | InterceptorInit<Delegate, Serves, Refused>
+
+/** A simulation object, as the host reads it from a bundle. */
+export interface SimulationDefinition {
+  /** The validator of the configuration. Only the simulation objects of a twin upgrade have one. */
+  readonly config?: NonNullable<ConfigOptions['config']>
+  readonly model: 'direct' | 'shadowed' | 'interceptor' | 'twin'
+  readonly implementation: new (ctx: never) => object
+  /** Only for an interceptor: the class that gets the calls for the delegate. */
+  readonly instead?: new (ctx: never) => object
+  readonly disallow: Readonly<Record<string, string>>
+  /** Only for a derived simulation object: the validators that replace those of the contract's arguments. */
+  readonly inputs?: ReadonlyMap<string, StandardSchemaV1['~standard']>
+  readonly initialize?: Initialize
+  readonly readEntry?: ReadEntry
+}
