@@ -4,6 +4,7 @@ import {
   sha256Hex,
   type CallErrorCode,
   type CallErrorDetail,
+  type Routes,
   type VersionLog
 } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
@@ -25,7 +26,12 @@ const kinds = {
 } as const
 
 /** Makes a call with code of the newest version. Returns the versions that it was sent to, followed by its error. */
-async function tried(log: VersionLog, call: Partial<CallOut>, { announced, refuses = {}, ...detail }: Receiver) {
+async function tried(
+  log: VersionLog,
+  call: Partial<CallOut>,
+  { announced, refuses = {}, ...detail }: Receiver,
+  entries: Routes['entries'] = []
+) {
   const versions = new Set<number | string>()
   const request = ({ version }: { version: number }) => {
     versions.add(version)
@@ -38,7 +44,7 @@ async function tried(log: VersionLog, call: Partial<CallOut>, { announced, refus
     self: 'sender',
     pool: { get: () => Promise.resolve({ channel: { request } }) } as unknown as OutgoingInit['pool'],
     router: () => Promise.reject(new Error('the sender does not call itself')),
-    routes: () => ({ entries: [], served: undefined, newest: log.length }),
+    routes: () => ({ entries, served: undefined, newest: log.length }),
     versionLog: () => log,
     servedBy: () => announced
   })
@@ -110,6 +116,14 @@ describe('a queued call', () => {
       3,
       'NotYet'
     ])
+  })
+
+  test("waits for its sender's rollback if the receiver has already reverted its contract", async () => {
+    const call = { ...kinds.queued, ...contractAt(changed, 2) }
+    const receiver = { served: [4, 4], refuses: { 3: 'Superseded' } } as const
+    const own = { version: 3, chainId: '', className: call.className, state: 'served' } as const
+    expect(await tried(changed, call, receiver, [{ ...own, isProvisional: true }])).toEqual([3, 'NotYet'])
+    expect(await tried(changed, call, receiver, [{ ...own, state: 'superseded' }])).toEqual([3, 'Superseded'])
   })
 
   test('goes to no other version if it may have run', async () => {

@@ -68,7 +68,7 @@ export class Outgoing {
       if (contractId === undefined) return noted(call)
       const { self, routes, servedBy, versionLog } = this.#init
       const served = peer === self ? routes().served : servedBy?.(peer)
-      return sendToContract(versionLog(), { className: call.className, contractId, served, isQueued }, noted)
+      return sendToContract(versionLog(), { className: call.className, contractId, served, isQueued, routes }, noted)
     }
     const onward = { ...call, trail, address }
     return isQueued ? this.#caller.send(peer, onward, request) : this.#caller.call(() => [peer], onward)
@@ -91,6 +91,8 @@ interface ContractCall {
   /** The versions that the receiver has last announced. They may have changed since. */
   readonly served: Routes['served']
   readonly isQueued: boolean
+  /** Returns the sender's own routes. */
+  readonly routes: () => Routes
 }
 
 /**
@@ -117,7 +119,7 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
       if (at !== undefined) continue
       // Only a queued call can wait until the root has decided a fork.
       const waits = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
-      throw waits ? new CallError('NotYet', thrown.detail) : thrown
+      throw waits || awaitsOwnRollback(call, versions, thrown) ? new CallError('NotYet', thrown.detail) : thrown
     }
   }
 }
@@ -131,6 +133,19 @@ const forkCodes = ['Diverged', 'UnknownVersion']
 function refusesVersion(thrown: unknown): thrown is CallError {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no' || thrown.detail.isStored === true) return false
   return ['NotYet', 'Superseded', 'Retired', ...forkCodes].includes(thrown.code)
+}
+
+/** Peers revert one after the other. A queued call must wait for the sender's turn, whose rollback can convert it to the old contract. */
+function awaitsOwnRollback(
+  { isQueued, routes }: ContractCall,
+  versions: readonly CalledClass[],
+  { code }: CallError
+): boolean {
+  if (!isQueued || code !== 'Superseded') return false
+  const provisional = routes().entries.filter(each => each.isProvisional)
+  return versions.some(({ className, version }) =>
+    provisional.some(each => each.version === version && each.className === className)
+  )
 }
 
 /** Whether the receiver is starting, knows a version that is still unknown here, or has yet to load a version with the contract. */
