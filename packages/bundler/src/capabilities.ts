@@ -6,7 +6,7 @@ import type { Capability } from '@instar/core'
 import type { ModuleFacts } from './module-facts.js'
 import { extractOwnCode } from './source-map.js'
 
-/** Adds the capabilities that a module needs from its `ctx` to `uses`. @param code the built module */
+/** Adds the capabilities that a module needs from its `ctx` to `uses`, and fills in `queued`. @param code the built module */
 export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts {
   const inFields = code.match(/\.\s*(?:ctx|context)\s*\.\s*\w+\(?/g) ?? []
   const searched = [withoutCrypto(extractOwnCode(code)), ...inFields].join('\n')
@@ -15,7 +15,9 @@ export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts 
   if (/\bisShadow\b/.test(searched)) uses.add('isShadow')
   if (/(?:\.\s*|")random(?:Bytes|UUID)\b/.test(searched)) uses.add('randomBytes')
   if (hasTwin && /\.\s*after\s*\(|\b(?:set|clear)Timer\b/.test(searched)) uses.add('repeatedEffects')
-  return uses.size === 0 ? facts : { ...facts, uses: [...uses].sort() }
+  const called = new Set(Array.from(searched.matchAll(/\.\s*([\w$]+)\s*\(/g), ([, name]) => name))
+  const queued = facts.contract.methods.flatMap(({ name }) => (called.has(name) ? name : []))
+  return { ...facts, ...(uses.size > 0 && { uses: [...uses].sort() }), ...(called.has('after') && { queued }) }
 }
 
 /** Removes each access to a member of the global `crypto`, or of an import from `node:crypto`. The compiler has renamed those imports. */

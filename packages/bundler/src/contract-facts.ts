@@ -60,6 +60,8 @@ export interface ContractComparison {
   readonly difference?: string
   /** Present if the newer contract only adds to the older one. Each phrase names one addition. */
   readonly additions?: readonly string[]
+  /** With `additions`: the commands that a peer may refuse before its switch. */
+  readonly refusable?: readonly string[]
   /** The lines that list each difference which an extension does not allow, and the stubs of their converters. */
   readonly unexplained?: readonly string[]
   /** The paths of the validators that cannot be inspected. The author must check by hand that they have not changed. */
@@ -71,8 +73,11 @@ export interface ContractComparison {
  * validation rules that are written as code go undetected.
  */
 export function compareContracts(before: ContractFacts, after: ContractFacts): ContractComparison {
-  const { additions = [], differences = [] } =
-    (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
+  const {
+    additions = [],
+    differences = [],
+    refusable = []
+  } = (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
   const uncompared = [...new Set(differences.filter(each => each.isUncertain).map(each => each.path))]
   // A validator that cannot be inspected makes no new contract, but it does prevent an extension.
   const [ofTypes] = [
@@ -82,7 +87,7 @@ export function compareContracts(before: ContractFacts, after: ContractFacts): C
   const difference = firstDifference(before, after) ?? ofTypes
   if (difference === undefined) return { uncompared }
   if (differences.length > 0) return { difference, uncompared, unexplained: differenceLines(differences) }
-  return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions }) }
+  return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions, refusable }) }
 }
 
 function firstDifference(before: ContractFacts, after: ContractFacts): string | undefined {

@@ -38,6 +38,8 @@ export interface ModuleFacts {
   readonly past?: SimulationModel
   /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
   readonly refusable?: readonly string[]
+  /** The methods of the contract that the code may call with `ctx.after`, according to its text. */
+  readonly queued?: readonly string[]
   readonly transform: TransformKind
   /**
    * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a

@@ -86,7 +86,7 @@ export function addUpgradeOptions(command: Command): Command {
 const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
-  'Older versions:': ['supersedes', 'reads', 'from', 'retire-after', 'retire-by'],
+  'Older versions:': ['supersedes', 'reads', 'from', 'ends', 'retire-after', 'retire-by'],
   'Programs:': [
     'had',
     'settled',
@@ -126,6 +126,11 @@ export function addRepairOptions(command: Command): Command {
       '--reads <version>',
       'your code reads the data of this version, so its peers get the release; a superseded version stays superseded; may be repeated',
       repeated(parseVersion)
+    )
+    .option(
+      '--ends <version>',
+      'let an extension or a derived upgrade end this version and all older ones, which an earlier twin still serves',
+      parseVersion
     )
     .option(
       '--had <file>=<earlier>',

@@ -6,6 +6,7 @@ import {
   entryOf,
   findLineage,
   flawOfMemberCalls,
+  isExtension,
   isOfClass,
   isSameClass,
   lowestServable,
@@ -24,7 +25,8 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerProgress } from '../roll-out/roll-out.js'
-import { badInput } from './inputs.js'
+import { badInput, type RepairOptions } from './inputs.js'
+import type { Question } from './questions.js'
 
 // These functions say what a release means for callers. In each `log`, the release is the last version.
 
@@ -57,6 +59,27 @@ export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]
         `The code for ${upgrade.newClass} calls ${contractWords(called)}, which ${isRetired ? 'is retired' : `peers cannot serve at version ${log.length}`}: release code that calls the current contract.`
       )
     }
+}
+
+/** Derived simulation objects are direct, so they cannot carry an older twin (§7). Their author has not chosen that model, and must decide. */
+export function askAboutEndedVersions(
+  log: VersionLog,
+  peers: readonly ServingPeer[],
+  { ends = 0 }: RepairOptions
+): Question[] {
+  const ended = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => {
+    const found = findLineage(log, upgrade.newClass)
+    if (found === undefined || !(isExtension(upgrade) || upgrade.uses?.includes('derivation'))) return []
+    const source = sourceVersionOf(upgrade, log.length)
+    const lineage: Lineage = { ...found, ran: [source] }
+    const before = Math.max(lowestServable(log, lineage, source), lowestServedOf(log, upgrade.newClass, peers))
+    const after = lowestServable(log, lineage, log.length)
+    return after > before ? versionBefore(log, lineage, after) : []
+  })
+  const version = Math.max(0, ...ended)
+  if (version <= ends) return []
+  const text = `Peers still serve version ${version} with a twin or another simulation object that cannot follow this release. May the release end that version and all older ones, so that their callers get Retired? Otherwise wait until they are retired, or write this upgrade as a twin.`
+  return [{ text, answer: { ends: version } }]
 }
 
 /** Returns one warning for each group of callers that the release cuts off, or that do not get its new code. */

@@ -53,8 +53,17 @@ export function changeOf(
       state
     },
     ...defined({ reverse: facts.reverse, health: facts.health }),
-    hints: []
+    hints: warnOfQueuedCalls(facts, facts.refusable)
   }
+}
+
+/** A disallowed call stays first in its queue (§9), and no trial notices that. */
+function warnOfQueuedCalls({ queued = [] }: ModuleFacts, refusable: readonly string[] = []): string[] {
+  const methods = refusable.filter(each => queued.includes(each))
+  if (methods.length === 0) return []
+  return [
+    `Before its switch, a peer disallows each call of ${methods.join(' or ')} that the old contract cannot express. In ctx.after, such a call holds up all later calls to that peer until it upgrades.`
+  ]
 }
 
 /**
@@ -69,7 +78,7 @@ export function patchOf(
   isRepair = false
 ): ClassChange {
   const { newClass, contract, state } = facts
-  const { difference, additions, unexplained, uncompared } = compareContracts(before.contract, contract)
+  const { difference, additions, refusable, unexplained, uncompared } = compareContracts(before.contract, contract)
   const fields = {
     oldClass: newClass,
     newClass,
@@ -81,7 +90,8 @@ export function patchOf(
     return {
       fields: { ...fields, compatible: false, adds: listAdditions(additions), future: 'direct', past: 'direct' },
       hints: [
-        `The contract of ${newClass} only adds to that of version ${before.version}, so it needs no upgrade code. Check yourself that conditions in code, such as refine, have not changed.`
+        `The contract of ${newClass} only adds to that of version ${before.version}, so it needs no upgrade code. Check yourself that conditions in code, such as refine, have not changed.`,
+        ...warnOfQueuedCalls(facts, refusable)
       ]
     }
   if (difference !== undefined) {

@@ -19,6 +19,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
+import { askAboutEndedVersions } from './affected-callers.js'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import { assertTransformIsForStable, undecidedSourceVersions, type ModuleFrom } from './superseding.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
@@ -81,6 +82,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
     }))
     const questions = [
       ...ofTransforms,
+      ...askAboutEndedVersions(draft.log, livePeersOf(status), choices),
       ...volumeQuestions(draft, choices),
       ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]

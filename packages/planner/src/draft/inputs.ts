@@ -76,6 +76,8 @@ export interface RepairOptions {
   readonly channel?: readonly string[]
   /** The versions whose data the code reads. */
   readonly reads?: readonly number[]
+  /** The release may end this served version and all older ones. */
+  readonly ends?: number | undefined
   /** For the file of a step: the earlier step or the number of the version that has done the same, or `none`. See {@link otherSteps}. */
   readonly had?: Readonly<Record<string, string>>
 }

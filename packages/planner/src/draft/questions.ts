@@ -64,20 +64,22 @@ export function assertAnswered(questions: readonly Question[]): void {
 /** Adds an answer to the author's options, apart from the values that the author must fill in. */
 function withAnswer<Choices extends RepairOptions>(
   choices: Choices,
-  { supersedes, from = [], reads = [], had = {} }: Question['answer']
+  { supersedes, ends, from = [], reads = [], had = {} }: Question['answer']
 ): Choices {
   return {
     ...choices,
     supersedes: supersedes ?? choices.supersedes,
+    ends: ends ?? choices.ends,
     from: [...(choices.from ?? []), ...from.filter(each => each.entry === undefined)],
     reads: [...(choices.reads ?? []), ...reads],
     had: { ...choices.had, ...(Object.keys(had).every(isStepFile) ? had : { [otherSteps]: 'none' }) }
   }
 }
 
-function optionsOf({ supersedes, from = [], reads = [], had = {} }: Question['answer']): string[] {
+function optionsOf({ supersedes, ends, from = [], reads = [], had = {} }: Question['answer']): string[] {
   return [
     ...(supersedes === undefined ? [] : [`--supersedes ${supersedes}`]),
+    ...(ends === undefined ? [] : [`--ends ${ends}`]),
     ...from.map(({ version, entry }) => `--from ${version}${entry === undefined ? '' : `=${entry}`}`),
     ...reads.map(each => `--reads ${each}`),
     ...Object.entries(had).map(([file, earlier]) => `--had ${file === otherSteps ? '' : `${file}=`}${earlier}`)

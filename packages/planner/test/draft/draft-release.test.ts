@@ -27,6 +27,7 @@ import {
   testerAt,
   transform,
   update,
+  twin,
   upgradeModule,
   withSteps,
   type Situation,
@@ -314,5 +315,34 @@ describe('the plan', () => {
     expect(
       listHints(await release([folder, { durability: 'disk' }], [folderSource()], { peers: [peerAt(2), peerAt(1)] }))
     ).toEqual(['At 1 live peer with version 1, `durability` changes from "os" to "disk".'])
+  })
+})
+
+describe('a derived upgrade', () => {
+  const derived = (facts?: Parameters<typeof upgradeModule>[2]) => [
+    moduleSource(upgradeModule('b', 'c', { future: 'direct', past: 'direct', uses: ['derivation'], ...facts }))
+  ]
+  const serving = (lowest: number) => ({ peers: [peerAt(2, { served: [lowest, 2] })] })
+
+  it('asks before it ends a version that a twin serves', async () => {
+    await expect(release([first, twin('b')], derived(), serving(1))).rejects.toMatchObject(
+      asking('wait until they are retired, or write this upgrade as a twin', '--ends 1')
+    )
+  })
+
+  it.each<[string, Version, Options]>([
+    ['the author accepts the end', twin('b'), { ...serving(1), ends: 1 }],
+    ['the twin is retired', twin('b'), serving(2)],
+    ['the earlier upgrade is direct', direct('b'), serving(1)]
+  ])('asks nothing, and needs Instar 0.5.0, if %s', async (_, earlier, options) => {
+    expect((await release([first, earlier], derived(), options)).descriptor.runtime).toBe('>=0.5.0')
+  })
+
+  it('warns of the queued calls that an old peer can disallow', async () => {
+    const { hints } = await release(
+      [first, direct('b')],
+      derived({ refusable: ['save', 'receive'], queued: ['receive', 'get'] })
+    )
+    expect(hints).toEqual([containing('each call of receive that the old contract cannot express')])
   })
 })
