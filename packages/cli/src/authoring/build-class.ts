@@ -49,7 +49,10 @@ export async function toBuiltClass(
   } catch (cause) {
     if (!(cause instanceof InstarError)) throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.
-    throw new InstarError(cause.code, cause.message.replaceAll(path, entry), { cause })
+    throw new InstarError(cause.code, cause.message.replaceAll(path, entry), {
+      cause,
+      detail: { ...cause.detail, path: entry }
+    })
   }
 }
 

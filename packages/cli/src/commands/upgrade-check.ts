@@ -158,7 +158,10 @@ async function checkModules(
   } catch (error) {
     if (!(error instanceof TypeError)) throw error
     // The checker throws a TypeError for mistakes of the author, such as a missing generator or modules in the wrong order.
-    throw new InstarError('BadInput', error.message, { cause: error })
+    throw new InstarError('BadInput', error.message, {
+      cause: error,
+      detail: { isListing: error.message.includes('\n') }
+    })
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
