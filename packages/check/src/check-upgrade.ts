@@ -6,7 +6,7 @@ import type { ArgumentsByMethod } from './arguments/pools.js'
 import { mergeCoverage, noCoverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { NetworkSpecification } from './network-specification.js'
-import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
+import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { lineageOf, type Versions } from './versions.js'
 import { describeModules, WorkerExaminer, type Specified } from './workers/worker-examiner.js'
@@ -31,7 +31,7 @@ const rehearsals = 80
  */
 const rehearsalTimeShare = 0.2
 
-/** How often a failed history runs again, before the check ignores its failure. */
+/** How often a failed history runs again, to see whether its failure repeats. */
 const repeatsMax = 8
 
 /** The input of a check. */
@@ -197,12 +197,19 @@ async function failsAgain(examiner: Examiner, unit: Unit): Promise<boolean> {
   return false
 }
 
-async function explain({ unit, examiner, failure }: Failed): Promise<CheckFailure> {
-  const shortest = await examiner.explain(unit)
-  if (shortest !== undefined) return shortest
-  const note =
-    'This history does not fail in every run, so the failure also depends on something else. The history could not be shortened.'
+async function explain(failed: Failed): Promise<CheckFailure> {
+  const shortest = await failed.examiner.explain(failed.unit)
+  if (shortest !== undefined && shortest.kind !== 'determinism' && (await alwaysFailsAlike(failed))) return shortest
+  const failure = shortest ?? failed.failure
+  const note = `This history does not end alike in every run, so the failure also depends on something else. ${determinismAdvice}`
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
+}
+
+/** Foreign randomness can show as any kind of flaw, and can come from any library. But it always makes the runs of a history differ. */
+async function alwaysFailsAlike({ examiner, unit, failure }: Failed): Promise<boolean> {
+  for (let run = 0; run < repeatsMax; run++)
+    if ((await examiner.examine(unit)).failure?.transcript !== failure.transcript) return false
+  return true
 }
 
 const prefix = 'instar-check-'

@@ -14,7 +14,7 @@ import { mix } from './random.js'
 import type { EquivalentSource } from './reference/equivalents.js'
 import { areEqual } from './plain-values.js'
 import type { CheckFailure } from './report.js'
-import type { Lineage } from './versions.js'
+import { withoutSecondMember, type Lineage } from './versions.js'
 
 /**
  * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specification, without running the real
@@ -67,6 +67,11 @@ const networkShrinkMs = 30_000
 const twiceEvery = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadedEvery = 10
+/**
+ * In the second half of this many histories, the node is the only member. Only then can the check judge a query that asks all members. The
+ * number is prime, so that both halves get all kinds of histories.
+ */
+const membersPeriod = 13
 
 export function pathOf({ kind, number }: Unit): string {
   return `${{ rehearsal: 's', history: '', network: 'n' }[kind]}${number}`
@@ -162,7 +167,11 @@ export class LocalExaminer implements Examiner {
   }
 
   #run(unit: Unit, history: History, showsStates = false): Promise<HistoryResult> {
-    const { lineage, reference = lineage, folder } = this.#init
+    const { folder } = this.#init
+    const isAlone = unit.number % membersPeriod > membersPeriod / 2
+    const withMembers = (each: Lineage): Lineage => (isAlone ? withoutSecondMember(each) : each)
+    const lineage = withMembers(this.#init.lineage)
+    const reference = withMembers(this.#init.reference ?? this.#init.lineage)
     const run = { history, pools: this.#source.pools, samples: this.#samples, showsStates }
     const reload = unit.number % reloadedEvery === reloadedEvery - 1 ? this.#init.reload : undefined
     const once = (): Promise<HistoryResult> =>

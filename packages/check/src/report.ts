@@ -35,13 +35,17 @@ export interface CheckReport extends CheckCounts {
   readonly attempts: readonly string[]
 }
 
+/** The remedies for code that gives different results in two runs of a history. */
+export const determinismAdvice =
+  'Replace Math.random and the random functions of crypto with ctx.random(), ctx.randomBytes() or ctx.randomUUID(). Take the time from ctx.now(), and keep all data in ctx.state.'
+
 /** Formats a report for users. */
 export function describeReport(report: CheckReport): string {
   const { attempts, unrepeated } = report
   const once =
     unrepeated === undefined
       ? ''
-      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy. If this returns, look for code that uses chance or the real clock.`
+      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy, or the code may depend on chance. ${determinismAdvice}`
   const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeAttempts(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
   const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`

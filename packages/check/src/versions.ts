@@ -28,6 +28,9 @@ export interface Lineage {
   readonly unspecified: readonly number[]
 }
 
+/** This id sorts after the node's own. So a class that takes the first member as its leader still accepts writes. */
+const secondMemberId = 'sibling'
+
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
 export function lineageOf(
   versions: Versions,
@@ -35,7 +38,7 @@ export function lineageOf(
 ): Lineage {
   const revisions = revisionsOf(versions)
   const network = given.flatMap(each => (each?.instar === 'network' ? each : each?.init.network) ?? []).at(-1)
-  const members = network?.nodes ?? [standInId]
+  const members = network?.nodes ?? [standInId, secondMemberId]
   const classes = new Map<number, CheckedClass>()
   for (const [i, definition] of versions.entries()) {
     if (i === 0 && definition.instar !== 'class') {
@@ -68,6 +71,13 @@ export function lineageOf(
   }
   const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
   return { versions, revisions, classes, network, specifications, unspecified }
+}
+
+/** Returns the same versions for a node that is the only member. A network of the author keeps its members. */
+export function withoutSecondMember(lineage: Lineage): Lineage {
+  if (lineage.network !== undefined) return lineage
+  const classes = [...lineage.classes].map(([revision, each]) => [revision, { ...each, members: [standInId] }] as const)
+  return { ...lineage, classes: new Map(classes) }
 }
 
 export function revisionOf(lineage: Lineage, version: number): number {

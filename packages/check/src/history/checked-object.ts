@@ -28,6 +28,15 @@ export interface CommandId {
 
 const turnsBeside = 24
 
+/** The check does not treat large answers or slow code as mistakes. The outbox must not fill up, although no call ever leaves it. */
+const relaxedLimits = {
+  keptAnswerBytesMax: Infinity,
+  simulationMsMax: 2500,
+  outboxCallsMax: Infinity,
+  outboxCallsPerPeerMax: Infinity,
+  outboxBytesMax: Infinity
+}
+
 /** The real code of all versions, running on a real database. The check controls the clock, the random numbers and the callers. */
 export class CheckedObject {
   readonly recorder = new Recorder()
@@ -87,9 +96,7 @@ export class CheckedObject {
           random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
           // The reference delivers no call, not even one to `ctx.id`.
           outgoing: () => Promise.reject(peerUnreachable()),
-          // Relax the limits on the size of stored answers and on the run time of simulation objects. The check does not treat large
-          // answers or slow code as mistakes.
-          limits: { keptAnswerBytesMax: Infinity, simulationMsMax: 2500 },
+          limits: relaxedLimits,
           onSimulationFailed: failed => this.failures.push(failed),
           openState: this.stored.open
         }
