@@ -3,6 +3,7 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assertNodeVersion, defined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/pools.js'
+import type { CallsSpecification } from './calls-specification.js'
 import { mergeCoverage, noCoverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { NetworkSpecification } from './network-specification.js'
@@ -44,9 +45,12 @@ export interface CheckUpgradeInit {
    *   folder and installed packages. It cannot use other files, the network or environment variables.
    */
   readonly versions: Versions | ReadonlyArray<string | URL>
-  /** Specifications, as definitions or modules. If an upgrade has no specification, the check skips the rules that require one. */
+  /**
+   * The results of `defineSpecification`, `defineNetwork` and `defineCalls`, as definitions or modules. Patches, extensions and derived
+   * upgrades need no specification. If another upgrade has none, the check skips the rules that require one.
+   */
   readonly specifications?:
-    | ReadonlyArray<Specification | NetworkSpecification | undefined>
+    | ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
     | ReadonlyArray<string | URL>
   /** Argument generators, by method. They override the generators in the specifications. */
   readonly arguments?: ArgumentsByMethod
@@ -66,8 +70,8 @@ export interface CheckUpgradeInit {
  * Searches for a sequence of calls and events in which an upgrade breaks a rule (R6–R10, R12, R13). It runs the real code, and compares the
  * answers with the specifications. An in-process check temporarily changes the time zone of this process.
  *
- * @throws TypeError if the versions are not consecutive, or if the arguments of a method cannot be generated. If aborted, throws the abort
- * reason.
+ * @throws TypeError if the versions are not consecutive, if the arguments of a method cannot be generated, or if an opening call fails.
+ * If aborted, throws the abort reason.
  */
 export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport> {
   assertNodeVersion(process.versions.node)

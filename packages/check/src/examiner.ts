@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { invariant } from '@instar/core'
 import { seededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/pools.js'
+import { noCoverage } from './coverage/gaps.js'
 import { inTimeZone, ordinaryZone } from './history/clock.js'
 import { HistorySource } from './history/generate.js'
 import { rehearse, runHistory } from './history/run-history.js'
@@ -106,6 +107,9 @@ export class LocalExaminer implements Examiner {
       const { calls, events, coverage, failure } = await this.#runNetwork(unit)
       return { calls, events, coverage, failure: failure && { ...failure, seed: this.#init.seed, path: pathOf(unit) } }
     }
+    // A rehearsal checks only specifications of upgrades.
+    if (unit.kind === 'rehearsal' && this.#init.lineage.specifications.size === 0)
+      return { calls: 0, events: 0, coverage: noCoverage, failure: undefined }
     const result = await this.#run(unit, await this.#historyOf(unit))
     const { calls, events, coverage } = result
     return { calls, events, coverage, failure: this.#failureOf(unit, result) }

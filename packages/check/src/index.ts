@@ -11,6 +11,7 @@ export {
   type SpecifiedRefusals,
   type SpecifiedShadows
 } from './specification.js'
+export { defineCalls, type CallsInit, type CallsSpecification } from './calls-specification.js'
 export { checkUpgrade, type CheckBudget, type CheckUpgradeInit } from './check-upgrade.js'
 export { describeGaps, type CheckGap } from './coverage/gaps.js'
 export type { FlawKind } from './flaw.js'

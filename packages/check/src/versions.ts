@@ -7,6 +7,7 @@ import {
   standInId,
   type TestVersions
 } from '@instar/simulator-runtime/internal'
+import type { CallsSpecification } from './calls-specification.js'
 import type { NetworkSpecification } from './network-specification.js'
 import type { Specification } from './specification.js'
 
@@ -22,6 +23,8 @@ export interface Lineage {
   readonly revisions: readonly number[]
   readonly classes: ReadonlyMap<number, CheckedClass>
   readonly network: NetworkSpecification | undefined
+  /** The results of `defineCalls`, by revision. */
+  readonly calls: ReadonlyMap<number, CallsSpecification>
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
   /** The versions that change the contract but have no specification. */
@@ -34,10 +37,12 @@ const secondMemberId = 'sibling'
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
 export function lineageOf(
   versions: Versions,
-  given: ReadonlyArray<Specification | NetworkSpecification | undefined>
+  given: ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
 ): Lineage {
   const revisions = revisionsOf(versions)
-  const network = given.flatMap(each => (each?.instar === 'network' ? each : each?.init.network) ?? []).at(-1)
+  const network = given
+    .map(each => (each?.instar === 'specification' ? each.init.network : each))
+    .findLast(each => each?.instar === 'network')
   const members = network?.nodes ?? [standInId, secondMemberId]
   const classes = new Map<number, CheckedClass>()
   for (const [i, definition] of versions.entries()) {
@@ -54,7 +59,7 @@ export function lineageOf(
   }
   const specifications = new Map<number, Specification>()
   for (const specification of given) {
-    if (specification === undefined || specification.instar === 'network') continue
+    if (specification === undefined || specification.instar === 'network' || specification.instar === 'calls') continue
     const at = versions.findIndex(
       (each, i) =>
         each.instar === 'upgrade' &&
@@ -70,7 +75,17 @@ export function lineageOf(
     specifications.set(at + 1, specification)
   }
   const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
-  return { versions, revisions, classes, network, specifications, unspecified }
+  const calls = new Map<number, CallsSpecification>()
+  for (const each of given) if (each?.instar === 'calls') calls.set(findRevision(classes, each.contract), each)
+  return { versions, revisions, classes, network, calls, specifications, unspecified }
+}
+
+function findRevision(classes: Lineage['classes'], contract: Contract): number {
+  const [revision] = [...classes].find(([, each]) => areSameContracts(each.contract, contract)) ?? []
+  if (revision !== undefined) return revision
+  throw new TypeError(
+    `defineCalls names ${wordsOf(contract)}, which no version has. Give it a checked version's contract.`
+  )
 }
 
 /** Returns the same versions for a node that is the only member. A network of the author keeps its members. */

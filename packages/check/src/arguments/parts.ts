@@ -29,6 +29,14 @@ export function partsOf(whole: unknown, above: Part['path'] = []): readonly Part
   })
 }
 
+/** Returns the value at `path`, or `undefined` if there is none. */
+export function partAt(whole: unknown, path: Part['path']): unknown {
+  return path.reduce(
+    (outer, key) => (isList(outer) || isPlainObject(outer) ? Reflect.get(outer, key) : undefined),
+    whole
+  )
+}
+
 /** Returns a copy of the arguments with another value at `path`. */
 export function withPart(args: Arguments, path: Part['path'], value: unknown): Arguments {
   return replaced(args, path, value) as Arguments
@@ -52,7 +60,7 @@ export function replaceParts(
   let changed = args
   for (const { path } of partsOf(args)) {
     // Read the value again, because its members may have been replaced.
-    const value = path.reduce<unknown>((whole, key) => (whole as Readonly<Record<string, unknown>>)[key], changed)
+    const value = partAt(changed, path)
     const candidates = replacements({ path, value }).map(each => withPart(changed, path, each))
     changed = candidates.find(accepts) ?? changed
   }

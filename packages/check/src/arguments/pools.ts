@@ -59,7 +59,7 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
       .map(args => ({ version, method, args }))
     if (calls.length === 0) {
       throw new TypeError(
-        `None of ${poolSize} generated arguments is accepted by ${contract.name}.${method}. Provide them in the specification: arguments: { ${method}: fc => fc.tuple(…) }.`
+        `None of ${poolSize} generated arguments is accepted by ${contract.name}.${method}. Provide them with defineCalls: arguments: { ${method}: fc => fc.tuple(…) }.`
       )
     }
     ;(declared.kind === 'command' ? commands : queries).push({ version, method, calls, accepts })
@@ -90,7 +90,7 @@ export function generatorsOf(contract: Contract, given: ArgumentsByMethod): Gene
   if (missing.length > 0) {
     const example = missing[0]?.split(' ')[0] ?? ''
     throw new TypeError(
-      `Cannot generate arguments for ${missing.map(each => `${contract.name}.${each}`).join(', ')}. Provide them in the specification: arguments: { ${example}: fc => fc.tuple(…) }.`
+      `Cannot generate arguments for ${missing.map(each => `${contract.name}.${each}`).join(', ')}. Provide them with defineCalls: arguments: { ${example}: fc => fc.tuple(…) }.`
     )
   }
   return generators

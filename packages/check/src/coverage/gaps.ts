@@ -51,7 +51,8 @@ export function mergeCoverage(a: Coverage, b: Coverage): Coverage {
 
 const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>> = {
   neverUpgraded: versions => `No history upgraded to ${versions}. Run more histories.`,
-  neverSucceeded: methods => `These methods never succeeded: ${methods}. Give them arguments in the specification.`,
+  neverSucceeded: methods =>
+    `These methods never succeeded: ${methods}. Use defineCalls in <module>.specification.ts to give opening calls, such as a login, or arguments.`,
   neverChanged: commands =>
     `These commands never changed the stored state: ${commands}. A class must keep its data in ctx.state, not in fields. If it does, give the commands other arguments.`,
   ownFault: calls =>

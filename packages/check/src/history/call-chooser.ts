@@ -52,11 +52,11 @@ export class CallChooser {
   }
 
   /** Returns the call to make for a step. */
-  async choose({ call, moment }: CallStep): Promise<Call> {
+  async choose({ call, moment, isOpening }: CallStep): Promise<Call> {
     const random = seededRandom(moment.seed)
     const chance = random()
     // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
-    if (this.#history.isFixed || chance < 0.25) return call
+    if (this.#history.isFixed || isOpening === true || chance < 0.25) return call
     if (chance < 0.4) return this.#reuse(call, random)
     const object = this.#objectOf(call.version)
     if (object === undefined) return chance < 0.7 ? this.#reuse(call, random) : call
@@ -97,7 +97,7 @@ export class CallChooser {
       if (!serves(pool.version)) continue
       const added = [...(this.#addedProbes.get(pool) ?? [])]
       for (let i = 0; i < addedProbes[after].gained; i++) {
-        const ordinary = pick(pool.calls, random)
+        const ordinary = this.#sample(pool, random)
         const probe = await this.#findQuery(ordinary, attemptsPerProbe, moment, random, known)
         if (known.has(keyOf(probe))) continue
         known.add(keyOf(probe))
@@ -108,10 +108,11 @@ export class CallChooser {
     }
   }
 
-  async #laterPages({ version, method, calls, accepts }: MethodPool, moment: RequestMoment): Promise<readonly Call[]> {
+  async #laterPages(pool: MethodPool, moment: RequestMoment): Promise<readonly Call[]> {
+    const { version, method, accepts } = pool
     const object = this.#objectOf(version)
     if (object === undefined) return []
-    const first = pick(calls, seededRandom(moment.seed))
+    const first = this.#sample(pool, seededRandom(moment.seed))
     const pages = await laterPagesOf(first.args, accepts, args => object.call(method, args, moment))
     return pages.map(args => ({ version, method, args }))
   }
@@ -137,8 +138,13 @@ export class CallChooser {
   }
 
   #reuse(call: Call, random: Random): Call {
-    const args = this.#earlier.reuse(call.args, this.#poolOf(call).accepts, random)
-    return args === call.args ? call : { ...call, args }
+    const { accepts } = this.#poolOf(call)
+    const args = this.#earlier.reuse(call.args, accepts, random)
+    return args === call.args ? call : this.#history.withOpeningValues({ ...call, args }, accepts, random)
+  }
+
+  #sample({ calls, accepts }: MethodPool, random: Random): Call {
+    return this.#history.withOpeningValues(pick(calls, random), accepts, random)
   }
 
   #poolOf({ version, method }: Call): MethodPool {

@@ -8,7 +8,8 @@ import { ReferenceObject } from '../reference/reference-object.js'
 import { classOf, type Lineage } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from './clock.js'
-import { Life, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
+import { Opening, type Opened } from './opening.js'
+import { callers, isEvent, Life, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
 import { type Call, keyOf } from '../reference/calls.js'
 
 /** The range for the number of steps, and the range for the percentage of events among them. */
@@ -21,7 +22,9 @@ const sizes = {
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
-const callers = ['checker', 'second-caller', 'third-caller'] as const
+/** The share of histories with commands such as a logout. Most calls fail after such a command. */
+const closingShare = 0.25
+const notOpened: Opened = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
 /** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
 export class HistorySource {
@@ -29,6 +32,7 @@ export class HistorySource {
   readonly #lineage: Lineage
   readonly #seed: number
   readonly #limits: Limits
+  readonly #openings: readonly Opening[]
 
   /**
    * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
@@ -40,6 +44,9 @@ export class HistorySource {
     this.#lineage = lineage
     this.#seed = seed
     this.pools = poolsOf(lineage, given, seed)
+    this.#openings = this.pools.flatMap((pool, i) =>
+      lineage.calls.get(i + 1)?.opening === undefined ? [] : [new Opening(i + 1, lineage, pool)]
+    )
     this.#limits = limitsOf(
       methodsOf(this.pools).flatMap(({ calls, accepts }) => calls.slice(0, 6).map(({ args }) => ({ args, accepts })))
     )
@@ -50,16 +57,16 @@ export class HistorySource {
     const turn = Math.floor(number / 20)
     const commands = largeStateCommands[turn % largeStateCommands.length] as number
     const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
-    const history = this.#historyOf(number, 'large')
+    const history = await this.#historyOf(number, 'large')
     const setup = await inTimeZone(history.zone, async () => {
       const object = await ReferenceObject.create(classOf(this.#lineage, 1), 1)
       return commandsOfLargeState(large, object, this.pools[0] as Pool, history, seededRandom(mix(~this.#seed, number)))
     })
-    return { ...history, setup }
+    return { ...history, setup, steps: history.steps.filter(step => isEvent(step) || !setup.includes(step)) }
   }
 
   /** Like {@link history}, but the result never has many steps or a large state. */
-  shortHistory(number: number): History {
+  shortHistory(number: number): Promise<History> {
     return this.#historyOf(number, 'ordinary')
   }
 
@@ -68,21 +75,44 @@ export class HistorySource {
     return number % 10 === 8 ? createEverydayCases((number - 8) / 10, this.#limits, random) : args => args
   }
 
-  #historyOf(number: number, size: keyof typeof sizes): History {
+  async #historyOf(number: number, size: keyof typeof sizes): Promise<History> {
     const random = seededRandom(mix(this.#seed, number))
-    return generate(this.#lineage, this.pools, size, {
+    const clock = number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock()
+    const start = size === 'large' ? 1 : pickStart(this.#lineage.versions.length, size === 'ordinary', random)
+    const opening = this.#pickOpening(new Life(this.#lineage, start), random)
+    const opened = opening ? await inTimeZone(clock.zone, () => opening.open(clock.firstMs, random)) : notOpened
+    const { closingMethods } = opened
+    const staysOpen = closingMethods.size > 0 && random() > closingShare
+    const pools = staysOpen ? this.pools.map(pool => withoutCommands(pool, closingMethods)) : this.pools
+    return generate(this.#lineage, pools, size, {
       random,
+      start,
+      opened,
       edgeCases: this.#edgeCasesOf(number, random),
-      clock: number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock(),
+      clock,
       hasManyCallers: number % 7 >= 5,
       focus: undefined
     })
   }
+
+  /** Returns the newest opening that is served at the start. A later version's opening makes a history skip ahead, so only some take it. */
+  #pickOpening(life: Life, random: Random): Opening | undefined {
+    const openings = this.#openings.filter(({ version }) => version >= life.low)
+    const served = openings.findLast(({ version }) => version <= life.high)
+    return served ?? (openings.length > 0 && random() < 0.7 ? openings[0] : undefined)
+  }
+}
+
+function withoutCommands(pool: Pool, methods: ReadonlySet<string>): Pool {
+  const commands = pool.commands.filter(({ method }) => !methods.has(method))
+  return commands.length === 0 ? pool : { ...pool, commands }
 }
 
 /** The random choices that all calls of one generated test share. */
 interface Choices {
   readonly random: Random
+  readonly start: number
+  readonly opened: Opened
   readonly edgeCases: EdgeCases
   readonly clock: Clock
   readonly hasManyCallers: boolean
@@ -91,12 +121,11 @@ interface Choices {
 }
 
 function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof sizes, choices: Choices): History {
-  const { random, clock } = choices
+  const { random, clock, start, opened } = choices
   const inRange = ([min, max]: readonly [number, number]): number => between(min, max, random)
   const newest = lineage.versions.length
-  const start = size === 'large' ? 1 : pickStart(newest, size === 'ordinary', random)
   const life = new Life(lineage, start)
-  const length = inRange(sizes[size].steps)
+  const length = opened.steps.length + inRange(sizes[size].steps)
   const eventShare = inRange(sizes[size].events) / 100
   // Some generated tests call only one version, to find simulation objects that lose the data written at their own version.
   const only = size === 'ordinary' && random() < 0.15 ? between(1, newest, random) : undefined
@@ -107,6 +136,12 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
     life.take(event)
     steps.push(event)
   }
+  const advance = (): void => take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
+  while (life.high < (opened.steps[0]?.call.version ?? 1)) {
+    if (life.allows({ event: 'introduce' }) && random() < 0.7) take({ event: 'introduce' })
+    else advance()
+  }
+  steps.push(...opened.steps)
   while (steps.length < length) {
     // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
     const share = life.high === life.low ? 3 * eventShare : eventShare
@@ -123,12 +158,13 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   }
   // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every
   // transform.
-  while (size !== 'ordinary' && life.current < newest)
-    take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
+  while (size !== 'ordinary' && life.current < newest) advance()
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
   if (life.allows({ event: 'rollBack' })) take({ event: 'rollBack' })
   const first = { now: clock.firstMs, seed: 0, caller: callers[0] }
-  return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes: probesOf(pools, choices) }
+  const probes = probesOf(pools, choices)
+  const { withOpeningValues } = opened
+  return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes, withOpeningValues }
 }
 
 /** Picks the version at which the tested object starts. The object also serves all older versions, like a peer that joins late. */
@@ -199,7 +235,7 @@ function pickCall({ calls, accepts }: MethodPool, choices: Choices): Call {
   const focused = random() < focusedShare ? calls.filter(({ args }) => show(args[0]) === focus) : []
   const call = pick(focused.length === 0 ? calls : focused, random)
   if (call.args.length > 0 && (focus === undefined || random() < 0.1)) choices.focus = show(call.args[0])
-  return { ...call, args: edgeCases(call.args, accepts) }
+  return choices.opened.withOpeningValues({ ...call, args: edgeCases(call.args, accepts) }, accepts, random)
 }
 
 interface LargeState {
@@ -218,7 +254,7 @@ const stateBytesMax = 512 * 1024
 
 /**
  * Returns version 1 commands that build a large state. It tries commands with numbered arguments, and keeps the commands that enlarge the
- * state. It stops early if the state no longer grows.
+ * state. It begins with the opening calls of version 1, and stops early if the state no longer grows.
  *
  * @param object the class of version 1 in its initial state. The commands modify this state.
  */
@@ -231,10 +267,15 @@ async function commandsOfLargeState(
 ): Promise<readonly CallStep[]> {
   const chooser = new CallChooser([pool], history, () => object)
   const weights = new Map(pool.commands.map(each => [each, 1]))
-  const kept: CallStep[] = []
+  const kept = history.steps.flatMap(step =>
+    !isEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
+  )
+  for (const { call, moment } of kept) chooser.remember(call, await object.call(call.method, call.args, moment))
+  // Time must not run backwards after the opening calls.
+  const pauseMs = kept.length === 0 ? 1000 : 0
 
   async function grows(ordinary: Call): Promise<boolean> {
-    const moment = { ...history.first, now: history.first.now - (commands - kept.length) * 1000, seed: random() }
+    const moment = { ...history.first, now: history.first.now - (commands - kept.length) * pauseMs, seed: random() }
     const bytesBefore = object.state.bytes
     for (const call of chooser.variantsOf(ordinary, random, 4)) {
       const copy = object.copy()
@@ -254,7 +295,8 @@ async function commandsOfLargeState(
   for (let misses = 0; weights.size > 0 && kept.length < commands && misses < missesMax;) {
     const choices = [...weights].map(([each, weight]) => [each === favourite ? 40 * weight : weight, each] as const)
     const method = pickWeighted(choices, random)
-    const hasGrown = await grows(numbered(method, kept.length, shape === 'deep' && misses < 10, random))
+    const call = numbered(method, kept.length, shape === 'deep' && misses < 10, random)
+    const hasGrown = await grows(history.withOpeningValues(call, method.accepts, random))
     weights.set(method, hasGrown ? 1 : (weights.get(method) ?? 1) / 2)
     if (hasGrown && kept.length <= 10) favourite = method
     misses = hasGrown ? 0 : misses + 1

@@ -1,3 +1,5 @@
+import type { Accepts } from '../arguments/parts.js'
+import type { Random } from '../random.js'
 import type { RequestMoment } from '../reference/reference-object.js'
 import { isLossless, reverseOf, type Lineage, type Versions } from '../versions.js'
 import type { Call } from '../reference/calls.js'
@@ -10,11 +12,16 @@ export type LifeEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
   | { readonly event: 'upgrade'; readonly by: number }
 
+/** The values of `ctx.caller`. Most histories use only the first. */
+export const callers = ['checker', 'second-caller', 'third-caller'] as const
+
 export interface CallStep {
   readonly call: Call
   /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
   readonly moment: RequestMoment
   readonly beside?: Call
+  /** Whether the author has given this call. Its arguments are never replaced. */
+  readonly isOpening?: boolean
 }
 
 export type Step = LifeEvent | CallStep
@@ -33,6 +40,8 @@ export interface History {
   readonly isFixed: boolean
   /** Queries that are made after every step, at every served version. */
   readonly probes: readonly Call[]
+  /** Puts values of the opening calls, such as a token, into the arguments that take them. */
+  readonly withOpeningValues: (call: Call, accepts: Accepts, random: Random) => Call
 }
 
 export class Life {

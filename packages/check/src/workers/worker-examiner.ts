@@ -93,7 +93,7 @@ export class WorkerExaminer implements Examiner {
     this.#answer = Promise.withResolvers()
     const timer = setTimeout(() => {
       this.#fail(
-        `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in the specification.`
+        `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
       )
       this.#worker.process.kill('SIGKILL')
     }, unitMsMax)
@@ -139,7 +139,7 @@ export type Request = { readonly what: 'examine' | 'explain'; readonly unit: Uni
 /** The process answers its {@link WorkerData} first, and then one request at a time. */
 export type Reply =
   | { readonly answer: Specified | Examined | CheckFailure | undefined }
-  /** The worker could not start. The value is an error message for the author. */
+  /** The modules cannot be checked. The value is an error message for the author. */
   | { readonly unusable: string }
   /** The worker is exiting, because the checked code threw this error outside of any call. */
   | { readonly uncaught: string }

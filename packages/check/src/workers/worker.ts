@@ -3,6 +3,7 @@ import { messageOf } from '@instar/core'
 import { describeFailure, lockDown } from '@instar/simulator-runtime/confinement'
 import { isErrorOfIgnoredCall } from '@instar/simulator-runtime/internal'
 import { LocalExaminer, type Examiner } from '../examiner.js'
+import { OpeningFailed } from '../history/opening.js'
 import type { Specification } from '../specification.js'
 import { lineageOf, type Lineage, type Versions } from '../versions.js'
 import type { FromWorker, Modules, Reply, Request, WorkerData } from './worker-examiner.js'
@@ -33,6 +34,7 @@ async function answer(examiner: Examiner, { what, unit }: Request): Promise<Repl
   try {
     return { answer: await examiner[what](unit) }
   } catch (error) {
+    if (error instanceof OpeningFailed) return { unusable: error.message }
     return { error: error instanceof Error ? (error.stack ?? error.message) : messageOf(error) }
   }
 }

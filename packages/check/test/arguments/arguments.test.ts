@@ -73,7 +73,7 @@ describe('arguments from validators', () => {
       size: query(z.tuple([]), z.int())
     })
     expect(() => generatorsOf(contract, {})).toThrow(
-      /^Cannot generate arguments for Diary.note \(.*\), Diary.find \(.*\). Provide them in the specification: arguments: { note: fc => fc.tuple\(…\) }\.$/
+      /^Cannot generate arguments for Diary.note \(.*\), Diary.find \(.*\). Provide them with defineCalls: arguments: { note: fc => fc.tuple\(…\) }\.$/
     )
     const given = { note: () => fc.constant([new Date(0)]), find: () => fc.constant(['x']) }
     expect([...generatorsOf(contract, given).keys()]).toEqual(['note', 'find', 'size'])

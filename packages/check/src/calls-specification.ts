@@ -1,0 +1,30 @@
+import type { AtomicOf, Contract, StubOf } from '@instar/simulator-runtime'
+import type { SpecifiedArguments, SpecifiedAssumptions } from './specification.js'
+
+/** Describes how clients call one contract. */
+export interface CallsInit<C extends Contract> {
+  /**
+   * Makes the first calls of each history, such as a login. The random calls of all versions then use the values of these calls, such as a
+   * token. The function must make the same calls each time.
+   */
+  readonly opening?: (service: StubOf<AtomicOf<C>>) => Promise<unknown>
+  /** Functions that generate arguments. They also apply to later versions, until the arguments of their method change. */
+  readonly arguments?: SpecifiedArguments<C, C>
+  /** Excludes valid calls that no real caller makes. A filter also applies to later versions, until the arguments of its method change. */
+  readonly assume?: SpecifiedAssumptions<C>
+}
+
+/** The result of {@link defineCalls}. */
+export interface CallsSpecification extends CallsInit<Contract> {
+  readonly instar: 'calls'
+  readonly contract: Contract
+}
+
+/**
+ * Describes how the check calls a contract. Make the result the default export of a specification file, or pass it to `checkUpgrade` in
+ * `specifications`.
+ */
+export function defineCalls<C extends Contract>(contract: C, init: CallsInit<C>): CallsSpecification {
+  // The cast is safe, because the functions only get stubs and arguments of this contract.
+  return { ...(init as unknown as CallsInit<Contract>), instar: 'calls', contract }
+}

@@ -1,0 +1,169 @@
+// Begins histories with the author's calls, and passes their values to the random calls.
+//
+// The opening runs on the class alone, in memory. Its calls then become the first steps of the history, with the same times and seeds. So
+// the real object returns the same tokens.
+//
+// A contract does not say which argument takes a token. So the check tries each value of the opening in each argument, once. If the answer
+// changes, the class has recognised the value, and that argument is a *slot* for it.
+
+import { messageOf } from '@instar/core'
+import { createStub, seededRandom } from '@instar/simulator-runtime/internal'
+import pLimit from 'p-limit'
+import { partAt, partsOf, withPart, type Accepts, type Part } from '../arguments/parts.js'
+import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
+import { pick, type Random } from '../random.js'
+import { callWords, showAnswer, type Call } from '../reference/calls.js'
+import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
+import { classOf, type Lineage } from '../versions.js'
+import { createOrdinaryClock } from './clock.js'
+import { callers, type CallStep, type History } from './steps.js'
+
+/** Thrown if the author's opening calls fail on their own class. */
+export class OpeningFailed extends TypeError {}
+
+/** The opening calls of one history. */
+export interface Opened extends Pick<History, 'withOpeningValues'> {
+  readonly steps: readonly CallStep[]
+  /** The commands that make the first value in their arguments useless, such as a logout. */
+  readonly closingMethods: ReadonlySet<string>
+}
+
+interface OpeningRun {
+  readonly steps: readonly CallStep[]
+  /** The strings and numbers in the arguments and results. An index has the same meaning in each run. */
+  readonly values: ReadonlyArray<{ readonly value: unknown; readonly isResult: boolean }>
+  readonly object: ReferenceObject
+}
+
+/** An argument in which the class recognises values of the opening. */
+interface Slot {
+  readonly path: Part['path']
+  readonly valueIndexes: readonly number[]
+}
+
+interface Usage {
+  /** The slots of each method, in the order in which the method examines them. */
+  readonly slots: ReadonlyMap<string, readonly Slot[]>
+  readonly closingMethods: ReadonlySet<string>
+}
+
+/** How often a slot is filled. The first is usually a token. Later ones are ids, which random commands create too. */
+const filledShare = { first: 0.92, later: 0.4 } as const
+
+/** The opening calls that the author has given for one version. */
+export class Opening {
+  readonly #lineage: Lineage
+  readonly #pool: Pool
+  #usage: Usage | undefined
+
+  constructor(
+    readonly version: number,
+    lineage: Lineage,
+    pool: Pool
+  ) {
+    this.#lineage = lineage
+    this.#pool = pool
+  }
+
+  /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningFailed */
+  async open(nowMs: number, random: Random): Promise<Opened> {
+    const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
+    const { steps, values } = await this.#run(nowMs, random)
+    const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
+
+    function withOpeningValues(call: Call, accepts: Accepts, random: Random): Call {
+      // A method of another version probably takes its token as the known methods do.
+      const own = slots.get(call.method) ?? (firstSlots.length === 0 ? [] : [pick(firstSlots, random)])
+      let { args } = call
+      for (const [i, { path, valueIndexes }] of own.entries()) {
+        if (partAt(args, path) === undefined || random() > filledShare[i === 0 ? 'first' : 'later']) continue
+        const filled = withPart(args, path, values[pick(valueIndexes, random)]?.value)
+        if (accepts(filled)) args = filled
+      }
+      return { ...call, args }
+    }
+
+    return { steps, closingMethods, withOpeningValues }
+  }
+
+  async #run(now: number, random: Random): Promise<OpeningRun> {
+    const { version } = this
+    const object = await ReferenceObject.create(classOf(this.#lineage, version), version)
+    const { contract } = object
+    const steps: CallStep[] = []
+    const values: Array<OpeningRun['values'][number]> = []
+    const collect = (whole: unknown, isResult: boolean): void => {
+      for (const { value } of partsOf([whole])) if (isScalar(value)) values.push({ value, isResult })
+    }
+    const inTurn = pLimit(1)
+    const service = createStub(contract, (method, args) =>
+      inTurn(async () => {
+        if (contract.methods[method]?.kind === 'flow') throw new Error(`${method} is a flow, which needs a network`)
+        const step = { call: { version, method, args }, moment: { now, seed: random(), caller: callers[0] } }
+        const answer = await object.call(method, args, step.moment)
+        if (isError(answer)) throw new Error(callWords(step.call, answer))
+        steps.push({ ...structuredClone(step), isOpening: true })
+        collect(args, false)
+        collect(answer.value, true)
+        return answer.value
+      })
+    )
+    try {
+      await this.#lineage.calls.get(version)?.opening?.(service)
+    } catch (error) {
+      throw new OpeningFailed(
+        `The opening calls of ${contract.name} failed: ${messageOf(error)}. Correct opening in defineCalls.`
+      )
+    }
+    return { steps, values, object }
+  }
+
+  async #findUsage(): Promise<Usage> {
+    // This run has a fixed seed, so that the result does not depend on which history a worker gets first.
+    const moment = { now: createOrdinaryClock().firstMs, seed: 0, caller: callers[0] }
+    const run = await this.#run(moment.now, seededRandom(0))
+    const usage = { slots: new Map<string, readonly Slot[]>(), closingMethods: new Set<string>() }
+    for (const pool of methodsOf([this.#pool])) {
+      const { slots, isClosing } = await findSlots(pool, run, moment)
+      usage.slots.set(pool.method, slots)
+      if (isClosing) usage.closingMethods.add(pool.method)
+    }
+    return usage
+  }
+}
+
+async function findSlots(
+  { method, calls, accepts }: MethodPool,
+  { object, values }: OpeningRun,
+  moment: RequestMoment
+): Promise<{ readonly slots: readonly Slot[]; readonly isClosing: boolean }> {
+  // The sample with the most parts also has the optional arguments.
+  let { args } = calls.reduce((a, b) => (partsOf(b.args).length > partsOf(a.args).length ? b : a))
+  const slots: Slot[] = []
+  let isClosing = false
+  for (const { path, value: sample } of partsOf(args).filter(({ value }) => isScalar(value))) {
+    const usual = await object.copy().call(method, args, moment)
+    const valueIndexes: number[] = []
+    for (const [i, { value, isResult }] of values.entries()) {
+      const filled = withPart(args, path, value)
+      // A call that succeeds with any value can only lack a token, which is a returned string.
+      const mayHelp = isError(usual) || (isResult && typeof value === 'string')
+      if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
+      // An answer that only repeats the value does not show that the class knows it.
+      const isUsual = (answer: Answer): boolean =>
+        [showAnswer(answer), showAnswer(answer).replaceAll(String(value), String(sample))].includes(showAnswer(usual))
+      const copy = object.copy()
+      if (isUsual(await copy.call(method, filled, moment))) continue
+      valueIndexes.push(i)
+      if (slots.length === 0) isClosing ||= isUsual(await copy.call(method, filled, moment))
+    }
+    if (valueIndexes[0] === undefined) continue
+    slots.push({ path, valueIndexes })
+    args = withPart(args, path, values[valueIndexes[0]]?.value)
+  }
+  return { slots, isClosing }
+}
+
+function isScalar(value: unknown): boolean {
+  return typeof value === 'string' || typeof value === 'number'
+}

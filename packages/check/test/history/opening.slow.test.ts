@@ -1,0 +1,98 @@
+import { command, defineClass, defineContract, Failed, query, type ObjectContext } from '@instar/simulator-runtime'
+import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { assertPassed, checkUpgrade, defineCalls, describeReport, type CheckUpgradeInit } from '../../src/index.js'
+
+const text = z.string()
+// Each method takes its token in another place.
+const vault = defineContract('Vault', {
+  login: command(z.tuple([text]), z.object({ session: text })),
+  logout: command(z.tuple([text]), z.void()),
+  put: command(z.tuple([text, text, text]), z.void()),
+  list: query(z.tuple([z.object({ token: text })]), z.array(text))
+})
+
+class Vault {
+  constructor(readonly ctx: ObjectContext) {}
+  async login(password: string): Promise<{ session: string }> {
+    if (password !== 'open sesame') throw new Failed('wrong password')
+    const session = `${this.ctx.now()}-${this.ctx.random()}`
+    await this.ctx.state.put(session, true)
+    return { session }
+  }
+  async logout(token: string): Promise<void> {
+    await this.notes(token)
+    await this.ctx.state.del(token)
+  }
+  async put(key: string, note: string, token: string): Promise<void> {
+    await (await this.notes(token)).put(key, note)
+  }
+  async list({ token }: { token: string }): Promise<string[]> {
+    return (await this.notes(token)).values().all()
+  }
+  async notes(token: string) {
+    if (!(await this.ctx.state.has(token))) throw new Failed(`${token} is no session`)
+    return this.ctx.state.sublevel<string, string>('notes')
+  }
+}
+
+const listing = (notesMax: number) =>
+  class extends Vault {
+    override async list(request: { token: string }): Promise<string[]> {
+      return (await super.list(request)).slice(0, notesMax)
+    }
+  }
+
+const loginWith = (password: string) => [defineCalls(vault, { opening: service => service.login(password) })]
+const specifications = loginWith('open sesame')
+const check = (patch: typeof Vault, init: Partial<CheckUpgradeInit>) =>
+  checkUpgrade({
+    versions: [defineClass(vault, Vault), defineClass(vault, patch)],
+    seed: 1,
+    budget: { histories: 10 },
+    ...init
+  })
+
+describe('opening calls', { timeout: 60_000 }, () => {
+  it('are suggested by a check that does not get past a login', async () => {
+    expect(describeReport(await check(listing(2), {}))).toMatch(
+      /never succeeded: .*v1\.put\. Use defineCalls .* a login/
+    )
+  })
+
+  it('let every method succeed, and most calls', async () => {
+    const puts = { tried: 0, done: 0 }
+    class Counting extends Vault {
+      override async put(key: string, note: string, token: string): Promise<void> {
+        puts.tried++
+        await super.put(key, note, token)
+        puts.done++
+      }
+    }
+    const report = await check(Counting, { specifications })
+    assertPassed(report)
+    expect(report.gaps.filter(({ kind }) => kind === 'neverSucceeded')).toEqual([])
+    expect(puts.done / puts.tried).toBeGreaterThan(0.6)
+  })
+
+  it('reveal a mistake behind the login, and appear in its transcript', async () => {
+    const { failure } = await check(listing(2), { specifications })
+    expect(failure?.transcript).toMatch(/login\("open sesame"\) = { session: (".*") }[^]*→ v\d\.list\({ token: \1 }\)/)
+  })
+
+  it('also begin a history with a large state', async () => {
+    const { failure } = await check(listing(30), { specifications, path: '14' })
+    expect(failure?.transcript).toMatch(/begin after \d+ commands/)
+  })
+
+  it('are refused if one of them fails', async () => {
+    await expect(check(Vault, { specifications: loginWith('1234') })).rejects.toThrow(
+      'The opening calls of Vault failed: v1.login("1234") = Failed (Vault (version 1), login: wrong password). Correct opening in defineCalls.'
+    )
+  })
+
+  it('are refused if no version has their contract', async () => {
+    const other = defineCalls(defineContract('Safe', vault.methods), {})
+    await expect(check(Vault, { specifications: [other] })).rejects.toThrow(/^defineCalls names Safe .* no version has/)
+  })
+})
