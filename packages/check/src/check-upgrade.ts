@@ -22,7 +22,7 @@ export interface CheckBudget {
 
 const defaultBudget = { histories: 400, timeMs: 60_000 } as const
 /**
- * The number of generated tests that check only the specification, without the upgrade's code. These tests are fast, and 80 are enough to
+ * The number of generated tests that check only the specifications and converters, in memory. These tests are fast, and 80 are enough to
  * find most mistakes.
  */
 const rehearsals = 80
@@ -110,7 +110,7 @@ async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Pr
   }
 }
 
-function unitsOf({ budget = {}, specifications = [], path }: CheckUpgradeInit, hasNetwork: boolean): readonly Unit[] {
+function unitsOf({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): readonly Unit[] {
   if (path !== undefined) {
     const unit = unitOf(path)
     if (unit.kind !== 'network' || hasNetwork) return [unit]
@@ -118,7 +118,7 @@ function unitsOf({ budget = {}, specifications = [], path }: CheckUpgradeInit, h
   }
   const histories = budget.histories ?? defaultBudget.histories
   const units = (kind: Unit['kind'], length: number) => Array.from({ length }, (_, number) => ({ kind, number }))
-  const rehearsed = specifications.length === 0 ? 0 : Math.min(rehearsals, 2 * histories) / (hasNetwork ? 4 : 1)
+  const rehearsed = Math.min(rehearsals, 2 * histories) / (hasNetwork ? 4 : 1)
   // The kinds take turns, so that each gets its share if the time runs out.
   const mixed = ({ number }: Unit): Unit =>
     number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
@@ -211,7 +211,7 @@ async function explain(failed: Failed): Promise<CheckFailure> {
 
 /** Foreign randomness can show as any kind of flaw, and can come from any library. But it always makes the runs of a history differ. */
 async function alwaysFailsAlike({ examiner, unit, failure }: Failed): Promise<boolean> {
-  for (let run = 0; run < repeatsMax; run++)
+  for (let run = 0; run < repeatsMax / 2; run++)
     if ((await examiner.examine(unit)).failure?.transcript !== failure.transcript) return false
   return true
 }

@@ -5,6 +5,7 @@ import type { ArgumentsByMethod } from './arguments/pools.js'
 import { noCoverage } from './coverage/gaps.js'
 import { inTimeZone, ordinaryZone } from './history/clock.js'
 import { HistorySource } from './history/generate.js'
+import { rehearseConverters } from './history/rehearse-converters.js'
 import { rehearse, runHistory } from './history/run-history.js'
 import { type HistoryResult, transcriptOf } from './history/result.js'
 import { shrink } from './history/shrink.js'
@@ -18,8 +19,8 @@ import type { CheckFailure } from './report.js'
 import { withoutSecondMember, type Lineage } from './versions.js'
 
 /**
- * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specification, without running the real
- * upgrade. A `network` has several nodes.
+ * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specifications and converters, without
+ * running the real upgrade. A `network` has several nodes.
  */
 export interface Unit {
   readonly kind: 'rehearsal' | 'history' | 'network'
@@ -107,8 +108,8 @@ export class LocalExaminer implements Examiner {
       const { calls, events, coverage, failure } = await this.#runNetwork(unit)
       return { calls, events, coverage, failure: failure && { ...failure, seed: this.#init.seed, path: pathOf(unit) } }
     }
-    // A rehearsal checks only specifications of upgrades.
-    if (unit.kind === 'rehearsal' && this.#init.lineage.specifications.size === 0)
+    const { specifications, derived } = this.#init.lineage
+    if (unit.kind === 'rehearsal' && specifications.size + derived.size === 0)
       return { calls: 0, events: 0, coverage: noCoverage, failure: undefined }
     const result = await this.#run(unit, await this.#historyOf(unit))
     const { calls, events, coverage } = result
@@ -181,7 +182,11 @@ export class LocalExaminer implements Examiner {
     const once = (): Promise<HistoryResult> =>
       runHistory({ ...run, lineage, reference, reload, directory: join(folder, String(++this.#runs)) })
     return inTimeZone(history.zone, async () => {
-      if (unit.kind === 'rehearsal') return rehearse({ ...run, lineage: reference })
+      if (unit.kind === 'rehearsal') {
+        const converted = await rehearseConverters(reference, history, run.pools)
+        const isDone = converted.flaw !== undefined || reference.specifications.size === 0
+        return isDone ? converted : rehearse({ ...run, lineage: reference })
+      }
       const result = await once()
       if (result.flaw !== undefined || unit.number % twiceEvery !== 0) return result
       return compareRuns(result, await once())

@@ -9,6 +9,8 @@
  * - `shadow`: a shadow method (`$m`) changed its state in one way, but returned calls with a different effect
  * - `simulation`: a simulation object failed and was withdrawn
  * - `transform`: a transform gives different results when it is repeated or interrupted
+ * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value
+ * - `erasure`: an old client erases a new field by writing back a record
  * - `retry`: a repeated command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
  * - `determinism`: the same generated test gave different answers in two runs
@@ -25,6 +27,8 @@ export type FlawKind =
   | 'shadow'
   | 'simulation'
   | 'transform'
+  | 'converter'
+  | 'erasure'
   | 'retry'
   | 'interleaving'
   | 'determinism'

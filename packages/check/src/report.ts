@@ -27,7 +27,7 @@ export interface CheckReport extends CheckCounts {
   /** The first failure that did not come back when its history ran again. It does not fail the check. */
   readonly unrepeated?: CheckFailure
   readonly seed: number
-  /** Versions whose upgrade has no specification. Rules that require a specification were skipped for these versions. */
+  /** Versions whose upgrade needs a specification and has none. Rules that require a specification were skipped for these versions. */
   readonly unspecified: readonly number[]
   /** The cases that no generated test covered. Empty after a failure, because a failure ends the check early. */
   readonly gaps: readonly CheckGap[]

@@ -93,9 +93,7 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
     /** Calls to the new version that may be refused while the old version runs. */
     readonly new?: SpecifiedRefusals<To, Old, New>
   }
-  /**
-   * Functions that generate arguments. Without them, arguments are derived from the validators, which must support Standard JSON Schema.
-   */
+  /** Functions that generate arguments. Without them, arguments are derived from the validators. */
   readonly arguments?: SpecifiedArguments<From, To>
   /**
    * Excludes calls that are valid but that no real caller makes, such as unrealistic edge cases. Authors cannot exclude them with stricter

@@ -1,5 +1,11 @@
 import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } from '@instar/simulator-runtime'
 import {
+  compareContractTypes,
+  deriveExtension,
+  describeContract,
+  type DerivedSimulations
+} from '@instar/simulator-runtime/derive'
+import {
   areSameContracts,
   exampleConfigOf,
   isOnSameState,
@@ -16,6 +22,13 @@ export type Versions = TestVersions
 /** A class, with the ids that `ctx.members` lists in a history of one node. The first is the id of that node. */
 export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
+/** A derived upgrade or an extension. */
+export interface DerivedStep extends DerivedSimulations {
+  /** The version to which the step leads. */
+  readonly version: number
+  readonly isExtension: boolean
+}
+
 /** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
 export interface Lineage {
   readonly versions: Versions
@@ -27,12 +40,14 @@ export interface Lineage {
   readonly calls: ReadonlyMap<number, CallsSpecification>
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
-  /** The versions that change the contract but have no specification. */
+  /** The derived upgrades and extensions, by version. Those with a specification are left out, because it replaces their rules. */
+  readonly derived: ReadonlyMap<number, DerivedStep>
+  /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
 }
 
 /** This id sorts after the node's own. So a class that takes the first member as its leader still accepts writes. */
-const secondMemberId = 'sibling'
+export const secondMemberId = 'sibling'
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
 export function lineageOf(
@@ -65,7 +80,8 @@ export function lineageOf(
         each.instar === 'upgrade' &&
         !specifications.has(i + 1) &&
         areSameContracts(each.from, specification.from) &&
-        areSameContracts(each.to.contract, specification.to)
+        // A derived upgrade often has the same methods as the upgrade after it.
+        (each.derivation === undefined ? areSameContracts : haveSameTypes)(each.to.contract, specification.to)
     )
     if (at === -1) {
       throw new TypeError(
@@ -74,14 +90,34 @@ export function lineageOf(
     }
     specifications.set(at + 1, specification)
   }
-  const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
+  const others = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
+  const derived = new Map(others.flatMap(each => toDerivedStep(versions, each) ?? []).map(step => [step.version, step]))
+  const unspecified = others.filter(revision => !derived.has(revision))
   const calls = new Map<number, CallsSpecification>()
   for (const each of given) if (each?.instar === 'calls') calls.set(findRevision(classes, each.contract), each)
-  return { versions, revisions, classes, network, calls, specifications, unspecified }
+  return { versions, revisions, classes, network, calls, specifications, derived, unspecified }
+}
+
+function toDerivedStep(versions: Versions, version: number): DerivedStep | undefined {
+  const definition = versions[version - 1]
+  if (definition?.instar === 'class')
+    return {
+      ...deriveExtension(contractOf({ versions }, version - 1), definition.contract),
+      version,
+      isExtension: true
+    }
+  const { derivation, past, future } = definition ?? {}
+  return derivation && past && future && { derivation, past, future, version, isExtension: false }
+}
+
+/** Returns whether two contracts have the same methods and types, as far as their validators can be inspected. */
+export function haveSameTypes(a: Contract, b: Contract): boolean {
+  const { additions, differences } = compareContractTypes(describeContract(a), describeContract(b))
+  return areSameContracts(a, b) && additions.length === 0 && differences.every(each => each.isUncertain)
 }
 
 function findRevision(classes: Lineage['classes'], contract: Contract): number {
-  const [revision] = [...classes].find(([, each]) => areSameContracts(each.contract, contract)) ?? []
+  const [revision] = [...classes].find(([, each]) => haveSameTypes(each.contract, contract)) ?? []
   if (revision !== undefined) return revision
   throw new TypeError(
     `defineCalls names ${wordsOf(contract)}, which no version has. Give it a checked version's contract.`
@@ -125,7 +161,7 @@ export function contractOf(lineage: Pick<Lineage, 'versions'>, version: number):
 /** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */
 export function gapOf(lineage: Lineage): string | undefined {
   for (const [i, definition] of lineage.versions.entries()) {
-    if (i === 0) continue
+    if (i === 0 || lineage.derived.get(i + 1)?.isExtension === true) continue
     const before = contractOf(lineage, i)
     const from = definition.instar === 'class' ? definition.contract : definition.from
     if (!areSameContracts(from, before)) {

@@ -356,6 +356,40 @@ it(
   }
 )
 
+describe('a chain with derived and other upgrades', { timeout: 120_000 }, () => {
+  const { add, has } = names.methods
+  const smaller = defineClass(defineContract('Names', { add, has }), Names)
+  class Counting extends Tags {
+    async count(): Promise<number> {
+      return (await this.ctx.state.keys().all()).length
+    }
+  }
+  const larger = defineClass(defineContract('Tags', { ...tags.methods, count: query(z.tuple([]), z.int()) }), Counting)
+  const derived = { changes: [], stored: {} }
+  const init = { specifications: [specification], seed: 1, budget: { histories: propertyRuns(6, 200) } }
+
+  it.each([
+    ['an extension and then a twin', [smaller, genesis, twinned]],
+    ['a twin and then an extension', [genesis, twinned, larger]],
+    [
+      'a derived upgrade and then a twin',
+      [smaller, defineUpgrade({ from: smaller, to: genesis, ...derived }), twinned]
+    ],
+    ['a twin and then a derived upgrade', [genesis, twinned, defineUpgrade({ from: tags, to: larger, ...derived })]],
+    ['extensions around a direct past', [smaller, genesis, upgrade, larger]]
+  ] as const)('passes with %s', async (_, versions) => {
+    const report = await checkUpgrade({ ...init, versions })
+    expect(report, describeReport(report)).toMatchObject({ passed: true, unspecified: [] })
+  })
+
+  it('still compares a twin with its specification', async () => {
+    const map: typeof twin.map = ({ key }, { newState }) => newState.put(key, 1)
+    const wrong = defineUpgrade({ from: names, to: defineClass(tags, Tags), twin: { ...twin, map } })
+    const { failure } = await checkUpgrade({ ...init, budget: {}, versions: [smaller, genesis, wrong] })
+    expect(failure).toMatchObject({ expected: '0', actual: '1' })
+  })
+})
+
 describe('a reverse transform', () => {
   const returning = (reverse: ReverseInit) =>
     checkUpgrade({

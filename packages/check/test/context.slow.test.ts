@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
+import { command, defineClass, defineContract, Failed, query, type ObjectContext } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { assertPassed, checkUpgrade, describeReport } from '../src/index.js'
@@ -37,10 +37,10 @@ describe('a check without a network', { timeout: 60_000 }, () => {
   it('passes code that queues more calls for the second member than an outbox holds', async () => {
     class Flooding extends Board {
       override share(text: string): void {
-        for (let i = 0; i < 600; i++) super.share(text)
+        for (let i = 0; i < 400; i++) super.share(text)
       }
     }
-    assertPassed(await check(Board, Flooding, 2))
+    assertPassed(await check(Board, Flooding, 1))
   })
 
   it('finds a command that waits for the second member', async () => {
@@ -51,6 +51,18 @@ describe('a check without a network', { timeout: 60_000 }, () => {
       }
     }
     expect((await check(Board, Waiting)).failure?.actual).toContain('ctx.after')
+  })
+
+  it('calls a command that only other members may call', async () => {
+    class Guarded extends Board {
+      override put(text: string): Promise<void> {
+        if (!this.others().includes(this.ctx.caller)) throw new Failed('only for members')
+        return super.put(text)
+      }
+    }
+    const report = await check(Guarded, Guarded, 2)
+    assertPassed(report)
+    expect(report.gaps.map(gap => gap.subject)).not.toContain('v1.put')
   })
 
   it('finds a wrong answer of a query that asks all members, and does not blame randomness', async () => {

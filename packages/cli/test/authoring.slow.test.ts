@@ -233,7 +233,7 @@ describe('publishing an upgrade', () => {
       import { command, defineClass, defineContract } from '@instar/simulator-runtime'
       import { z } from 'zod'
       class Diary { note(): undefined {} }
-      export default defineClass(defineContract('diary', { note: command(z.tuple([z.date()]), z.undefined()) }), Diary)`
+      export default defineClass(defineContract('diary', { note: command(z.tuple([z.custom(value => value instanceof Date)]), z.undefined()) }), Diary)`
     await writeFile(join(folder, 'diary.ts'), module)
     await writeFile(join(folder, 'diary-patch.ts'), module)
     const { code, err } = await instar(folder, 'upgrade', 'check', './diary.ts', './diary-patch.ts')

@@ -30,6 +30,11 @@ import countingSpecification from '../src/int-set/v3.specification.js'
 import keyValueV2Specification from '../src/key-value/v2.specification.js'
 import keyValueV3Specification from '../src/key-value/v3.specification.js'
 import keyValueV4Specification from '../src/key-value/v4.specification.js'
+import renameTitle from '../src/tracker/rename-title.js'
+import splitName from '../src/tracker/split-name.js'
+import trackerV1 from '../src/tracker/v1.js'
+import trackerCalls from '../src/tracker/v1.specification.js'
+import trackerV2 from '../src/tracker/v2.js'
 
 type Checked = Pick<CheckUpgradeInit, 'versions' | 'specifications'>
 
@@ -62,6 +67,10 @@ const examples: Readonly<Record<string, Checked>> = {
   'its second version in the shadowed model': {
     versions: [keyValueV1, keyValueV2Shadowed],
     specifications: [keyValueV2Specification]
+  },
+  'the tracker, with an extension and two derived upgrades': {
+    versions: [trackerV1, trackerV2, renameTitle, splitName],
+    specifications: [trackerCalls]
   }
 }
 

@@ -23,7 +23,7 @@ const textFamilies: Readonly<Record<string, Family<string>>> = {
   // Appends "é" in both Unicode forms: as one character, and as "e" with a combining accent.
   accents: text => [`${text}\u00e9`, `${text}e\u0301`],
   separators: text => [':', '/', ',', '.', '-', '_', '|', '%', '"'].map(each => `${text}${each}b`),
-  spaces: text => [` ${text}`, `${text} `, `${text} b`, `${text}\nb`],
+  spaces: text => [` ${text}`, `${text} `, `${text} b c`, `${text}\nb`],
   long: (text, { textLengths }) => [...around(textLengths), 300].map(length => textOfLength(text, length)),
   // Both suffixes expose length bugs: the emoji has `length` 2, and "ß" becomes "SS" in upper case.
   unicode: text => [`${text}\u{1f600}`, `${text}\u00df`],

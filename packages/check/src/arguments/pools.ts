@@ -1,11 +1,12 @@
 import fc from 'fast-check'
-import { messageOf } from '@instar/core'
 import type { Contract, Method } from '@instar/simulator-runtime'
+import { inspectValidator } from '@instar/simulator-runtime/internal'
 import type { Call } from '../reference/calls.js'
 import type { ArgumentsArbitrary } from '../specification.js'
-import { contractOf, revisionOf, type Lineage } from '../versions.js'
+import { contractOf, haveSameTypes, revisionOf, type DerivedStep, type Lineage } from '../versions.js'
 import { arbitraryOf, NotDerivable, type JsonSchema } from './from-json-schema.js'
-import { partsOf, type Accepts } from './parts.js'
+import { toJsonSchema } from './from-shape.js'
+import { partsOf, type Accepts, type Arguments } from './parts.js'
 
 /** Sample calls of one method at one version, without edge cases. */
 export interface MethodPool {
@@ -29,7 +30,44 @@ const poolSize = 60
  * @throws TypeError that lists the methods whose arguments the author has to provide
  */
 export function poolsOf(lineage: Lineage, given: ArgumentsByMethod, seed: number): readonly Pool[] {
-  return lineage.versions.map((_, i) => poolOf(lineage, i + 1, given, seed))
+  const pools: Pool[] = []
+  for (let version = 1; version <= lineage.versions.length; version++) {
+    const { commands, queries } = poolOf(lineage, version, given, seed)
+    const complete = (pool: MethodPool) => withOldCalls(pool, lineage.derived.get(version), methodsOf(pools.slice(-1)))
+    pools.push({ commands: commands.map(complete), queries: queries.map(complete) })
+  }
+  return pools
+}
+
+/** Adds converted calls of the previous version. A future simulation object may refuse almost all other calls. */
+function withOldCalls(pool: MethodPool, step: DerivedStep | undefined, previous: readonly MethodPool[]): MethodPool {
+  const { version, method, calls, accepts } = pool
+  const pair = step?.derivation.methods.find(each => each.new === method)
+  const old = previous.find(each => each.method === pair?.old)?.calls.slice(-poolSize / 2) ?? []
+  const converted = old.flatMap(({ args }) => {
+    try {
+      return [{ version, method, args: pair?.args.up(args) as Arguments }]
+    } catch {
+      // A history reports this error together with its call.
+      return []
+    }
+  })
+  return { ...pool, calls: [...calls, ...converted.filter(({ args }) => accepts(args))] }
+}
+
+/** Returns the functions of `defineCalls` for a version: its own, and the earlier ones for methods whose arguments have not changed. */
+function inherit<T>(lineage: Lineage, version: number, field: 'arguments' | 'assume'): Record<string, T | undefined> {
+  const contract = contractOf(lineage, version)
+  const inherited: Record<string, T> = {}
+  for (let earlier = 1; earlier <= version; earlier++) {
+    for (const [name, given] of Object.entries(lineage.calls.get(earlier)?.[field] ?? {})) {
+      const [old, own] = [contractOf(lineage, earlier).methods[name], contract.methods[name]]
+      if (old === undefined || own === undefined) continue
+      const taking = ({ input }: Method): Contract => ({ ...contract, methods: { [name]: { ...own, input } } })
+      if (haveSameTypes(taking(old), taking(own))) inherited[name] = given as T
+    }
+  }
+  return inherited
 }
 
 export function methodsOf(pools: readonly Pool[]): readonly MethodPool[] {
@@ -41,7 +79,13 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
   const revisions = [...lineage.classes.keys()]
   const own = revisions.indexOf(revisionOf(lineage, version))
   const [asNew, asOld] = [revisions[own], revisions[own + 1]].map(to => lineage.specifications.get(to ?? 0)?.init)
-  const generators = generatorsOf(contract, { ...asNew?.arguments, ...asOld?.arguments, ...given })
+  const assumed = inherit<Accepts>(lineage, version, 'assume')
+  const generators = generatorsOf(contract, {
+    ...inherit<ArgumentsByMethod[string]>(lineage, version, 'arguments'),
+    ...asNew?.arguments,
+    ...asOld?.arguments,
+    ...given
+  })
   const commands: MethodPool[] = []
   const queries: MethodPool[] = []
   for (const [method, declared] of Object.entries(contract.methods)) {
@@ -49,7 +93,7 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
     // Skip flows (multi-step methods): they are not atomic, so their answers cannot be predicted (§9). The commands that flows use are
     // still checked.
     if (arbitrary === undefined) continue
-    const assumptions = [asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
+    const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       Accepts | undefined
     >
     const accepts: Accepts = args => isValid(declared, args) && assumptions.every(holds => holds?.(args) ?? true)
@@ -112,20 +156,15 @@ interface WithJsonSchema {
   readonly jsonSchema?: { input(options: object): JsonSchema }
 }
 
-/**
- * Derives arguments from the description of a validator in Standard JSON Schema. It works with zod (4.2), arktype (2.1.28) and valibot's
- * `toStandardJsonSchema`.
- */
-function derived(method: Method): fc.Arbitrary<readonly unknown[]> {
-  const { jsonSchema } = method.input['~standard'] as WithJsonSchema
-  if (jsonSchema === undefined) throw new NotDerivable('its validator does not describe the accepted values')
-  let schema: JsonSchema
+/** Derives arguments from a validator's Standard JSON Schema, or else from its shape. @throws NotDerivable */
+function derived({ input }: Method): fc.Arbitrary<Arguments> {
   try {
-    schema = jsonSchema.input({ target: 'draft-2020-12' })
-  } catch (error) {
-    throw new NotDerivable(`its validator does not describe the accepted values: ${messageOf(error)}`)
+    const schema = (input['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
+    return arbitraryOf(schema ?? {}) as fc.Arbitrary<Arguments>
+  } catch {
+    // Valibot and zod/mini give no JSON schema, and the other libraries give none for a type such as Date.
+    return arbitraryOf(toJsonSchema(inspectValidator(input))) as fc.Arbitrary<Arguments>
   }
-  return arbitraryOf(schema) as fc.Arbitrary<readonly unknown[]>
 }
 
 const propertyNames = new WeakMap<object, ReadonlySet<string>>()

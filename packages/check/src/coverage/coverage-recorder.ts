@@ -5,7 +5,7 @@ import { propertyNamesOf } from '../arguments/pools.js'
 import { type Call, nameOf, sameAnswer } from '../reference/calls.js'
 import { valueOf, type Entries } from '../reference/memory-state.js'
 import { isError, needsPeer, type Answer } from '../reference/reference-object.js'
-import { contractOf, revisionOf, type Lineage } from '../versions.js'
+import { contractOf, revisionOf, type DerivedStep, type Lineage } from '../versions.js'
 import { idOf, type CheckGap, type Coverage } from './gaps.js'
 
 /**
@@ -56,9 +56,25 @@ export class CoverageRecorder {
     this.#note('neverFinished', part, isReached)
   }
 
-  /** Records that a command has an effect outside of its state: it has set a timer or queued a call. */
-  scheduled(call: Call): void {
+  /** Records that a command has an effect outside of its version's state: on a timer, a queued call, or the running version's state. */
+  hadEffect(call: Call): void {
     this.#note('neverChanged', this.#subjectOf(call), true)
+  }
+
+  /** Records which names in `stored` have matched an entry. */
+  matched({ version, derivation }: DerivedStep, names: ReadonlySet<string>): void {
+    for (const name of derivation.stored) this.#note('neverStored', `"${name}" of version ${version}`, names.has(name))
+  }
+
+  /** Records whether the simulation object of a derived upgrade has served a call that it does not refuse by declaration. */
+  simulated(call: Call, answer: Answer, current: number): void {
+    const [called, running] = [revisionOf(this.#lineage, call.version), revisionOf(this.#lineage, current)]
+    const step = this.#lineage.derived.get(Math.max(called, running))
+    if (step === undefined || revisionOf(this.#lineage, step.version - 1) !== Math.min(called, running)) return
+    const role = called < running ? 'past' : 'future'
+    if (step[role].disallow[call.method] !== undefined) return
+    const subject = `${role}.${call.method} of version ${step.version}`
+    this.#note('alwaysRefused', subject, !isError(answer) || answer.code !== 'Disallowed')
   }
 
   answered(call: Call, answer: Answer): void {

@@ -4,6 +4,8 @@ export interface CheckGap {
    * - `neverUpgraded`: no generated test upgraded to the version
    * - `neverSucceeded`: no call of the method succeeded
    * - `neverChanged`: the command succeeded, but never changed the stored state
+   * - `neverStored`: the name in `stored` of a derived upgrade matched no entry
+   * - `alwaysRefused`: the method of a derived simulation object refused every call
    * - `ownFault`: some calls were skipped, because they make an earlier class break its contract even without an upgrade
    * - `sameAnswer`: the query always gave the same answer
    * - `shortList`: the list never had more than one entry
@@ -15,6 +17,8 @@ export interface CheckGap {
     | 'neverUpgraded'
     | 'neverSucceeded'
     | 'neverChanged'
+    | 'neverStored'
+    | 'alwaysRefused'
     | 'ownFault'
     | 'sameAnswer'
     | 'shortList'
@@ -55,6 +59,8 @@ const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>
     `These methods never succeeded: ${methods}. Use defineCalls in <module>.specification.ts to give opening calls, such as a login, or arguments.`,
   neverChanged: commands =>
     `These commands never changed the stored state: ${commands}. A class must keep its data in ctx.state, not in fields. If it does, give the commands other arguments.`,
+  neverStored: names => `These names in stored matched no entry: ${names}. Compare them with the keys of the class.`,
+  alwaysRefused: methods => `These methods of simulation objects refused every call: ${methods}.`,
   ownFault: calls =>
     `Some calls were skipped, because an earlier class fails for them even without an upgrade: ${calls}.`,
   sameAnswer: queries => `These queries always gave the same answer: ${queries}.`,

@@ -2,9 +2,11 @@ import { seededRandom } from '@instar/simulator-runtime/internal'
 import { EarlierCalls } from '../arguments/earlier-calls.js'
 import { isList, isPlainObject, partsOf, withPart, type Accepts, type Arguments } from '../arguments/parts.js'
 import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
+import type { WriteBack } from '../derived/write-back.js'
 import { showWhole } from '../plain-values.js'
 import { pick, type Random } from '../random.js'
 import { isError, type Answer, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
+import { secondMemberId } from '../versions.js'
 import type { CallStep, History } from './steps.js'
 import { type Call, keyOf, sameAnswer } from '../reference/calls.js'
 
@@ -51,12 +53,27 @@ export class CallChooser {
     this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
   }
 
-  /** Returns the call to make for a step. */
-  async choose({ call, moment, isOpening }: CallStep): Promise<Call> {
+  /** Returns the step, but often with the second member as its caller if the call succeeds only for that member. */
+  async chooseCaller(step: CallStep): Promise<CallStep> {
+    const { call, moment } = step
+    const object = this.#objectOf(call.version)
+    if (this.#history.isFixed || object === undefined || moment.seed < 0.3) return step
+    const fromMember = { ...moment, caller: secondMemberId }
+    const fails = async (at: RequestMoment) => isError(await object.copy().call(call.method, call.args, at))
+    return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
+  }
+
+  /** Returns the call to make for a step. With `writeBack`, it is often a command that writes back a record. */
+  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBack): Promise<Call> {
     const random = seededRandom(moment.seed)
     const chance = random()
     // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
     if (this.#history.isFixed || isOpening === true || chance < 0.25) return call
+    if (chance > 0.5 && writeBack !== undefined) {
+      const commands = this.#methods.filter(each => each.version === call.version && !this.#queries.has(each))
+      const found = await writeBack.findCall(commands, pool => this.#sample(pool, random), random)
+      if (found !== undefined) return found
+    }
     if (chance < 0.4) return this.#reuse(call, random)
     const object = this.#objectOf(call.version)
     if (object === undefined) return chance < 0.7 ? this.#reuse(call, random) : call

@@ -22,8 +22,8 @@ const sizes = {
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
-/** The share of histories with commands such as a logout. Most calls fail after such a command. */
-const closingShare = 0.25
+/** This share of a history has no commands such as a logout, because most calls fail after such a command. */
+const openShare = 0.8
 const notOpened: Opened = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
 /** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
@@ -81,10 +81,7 @@ export class HistorySource {
     const start = size === 'large' ? 1 : pickStart(this.#lineage.versions.length, size === 'ordinary', random)
     const opening = this.#pickOpening(new Life(this.#lineage, start), random)
     const opened = opening ? await inTimeZone(clock.zone, () => opening.open(clock.firstMs, random)) : notOpened
-    const { closingMethods } = opened
-    const staysOpen = closingMethods.size > 0 && random() > closingShare
-    const pools = staysOpen ? this.pools.map(pool => withoutCommands(pool, closingMethods)) : this.pools
-    return generate(this.#lineage, pools, size, {
+    return generate(this.#lineage, this.pools, size, {
       random,
       start,
       opened,
@@ -142,6 +139,7 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
     else advance()
   }
   steps.push(...opened.steps)
+  const openPools = pools.map(pool => withoutCommands(pool, opened.closingMethods))
   while (steps.length < length) {
     // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
     const share = life.high === life.low ? 3 * eventShare : eventShare
@@ -153,7 +151,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
         seed: random(),
         caller: choices.hasManyCallers ? pick(callers, random) : callers[0]
       }
-      steps.push({ ...callsOfStep(pools, life, versions, choices), moment })
+      const allowed = steps.length < openShare * length ? openPools : pools
+      steps.push({ ...callsOfStep(allowed, life, versions, choices), moment })
     }
   }
   // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every

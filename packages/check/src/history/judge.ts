@@ -1,4 +1,5 @@
 import type { SimulationFailed } from '@instar/simulator-runtime/internal'
+import type { DerivedOracle } from '../derived/derived-oracle.js'
 import { flawed } from '../flaw.js'
 import { assertResults, runAll, showCalls, type Equivalent } from '../reference/equivalents.js'
 import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
@@ -13,6 +14,7 @@ export interface JudgedHistory {
   readonly life: Life
   readonly recorder: Recorder
   readonly reference: () => Reference
+  readonly oracle: DerivedOracle
   readonly failures: readonly SimulationFailed[]
 }
 
@@ -76,7 +78,7 @@ export class Judge {
    * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
    */
   compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
-    if (sameAnswer(answer, expected)) return
+    if (this.#history.oracle.fits(call, answer, expected)) return
     const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
     const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
@@ -97,7 +99,13 @@ export class Judge {
 
   /** Checks the answer to a query that ran during a command. It must be the answer from before the command, or from after it (R12). */
   async compareBeside(query: Call, answer: Answer, before: Answer, after: Answer): Promise<void> {
-    if (sameAnswer(answer, before) || sameAnswer(answer, after) || (await this.isRefused(query, answer))) return
+    const { oracle } = this.#history
+    if (
+      oracle.fits(query, answer, before) ||
+      oracle.fits(query, answer, after) ||
+      (await this.isRefused(query, answer))
+    )
+      return
     throw flawed('interleaving', `${nameOf(query)} saw the state of an unfinished command`, {
       expected: `${showAnswer(before)} or ${showAnswer(after)}`,
       actual: showAnswer(answer)
@@ -126,6 +134,9 @@ export class Judge {
     if (shadows !== undefined) return shadows
     const current = revisionOf(lineage, life.current)
     const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
+    // The host derives the simulation objects of an extension, so the recorder does not see them.
+    const upgrade = revision > current ? revision : lineage.revisions.find(each => each > revision)
+    if (revision !== current && lineage.derived.get(upgrade ?? 0)?.isExtension === true) return undefined
     return isNearer ? recorder.commandsOf(revision) : undefined
   }
 }

@@ -3,17 +3,17 @@
 // The opening runs on the class alone, in memory. Its calls then become the first steps of the history, with the same times and seeds. So
 // the real object returns the same tokens.
 //
-// A contract does not say which argument takes a token. So the check tries each value of the opening in each argument, once. If the answer
-// changes, the class has recognised the value, and that argument is a *slot* for it.
+// A contract does not say which argument takes a token. So the check tries each value of the opening in each argument, once. If the
+// outcome changes, the class has recognised the value, and that argument is a *slot* for it.
 
 import { messageOf } from '@instar/core'
 import { createStub, seededRandom } from '@instar/simulator-runtime/internal'
 import pLimit from 'p-limit'
-import { partAt, partsOf, withPart, type Accepts, type Part } from '../arguments/parts.js'
+import { partAt, partsOf, withPart, type Accepts, type Arguments, type Part } from '../arguments/parts.js'
 import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { pick, type Random } from '../random.js'
 import { callWords, showAnswer, type Call } from '../reference/calls.js'
-import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
+import { isError, ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import { classOf, type Lineage } from '../versions.js'
 import { createOrdinaryClock } from './clock.js'
 import { callers, type CallStep, type History } from './steps.js'
@@ -72,8 +72,9 @@ export class Opening {
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
     function withOpeningValues(call: Call, accepts: Accepts, random: Random): Call {
-      // A method of another version probably takes its token as the known methods do.
-      const own = slots.get(call.method) ?? (firstSlots.length === 0 ? [] : [pick(firstSlots, random)])
+      // A method of another version may take a token as the known methods do.
+      const own =
+        slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pick(firstSlots, random)])
       let { args } = call
       for (const [i, { path, valueIndexes }] of own.entries()) {
         if (partAt(args, path) === undefined || random() > filledShare[i === 0 ? 'first' : 'later']) continue
@@ -137,25 +138,31 @@ async function findSlots(
   { object, values }: OpeningRun,
   moment: RequestMoment
 ): Promise<{ readonly slots: readonly Slot[]; readonly isClosing: boolean }> {
+  async function tryCall(target: ReferenceObject, given: Arguments) {
+    const before = target.state.copy()
+    const answer = await target.call(method, given, moment)
+    return { text: showAnswer(answer), isError: isError(answer), hasEffect: !target.state.equals(before) }
+  }
+
   // The sample with the most parts also has the optional arguments.
   let { args } = calls.reduce((a, b) => (partsOf(b.args).length > partsOf(a.args).length ? b : a))
   const slots: Slot[] = []
   let isClosing = false
   for (const { path, value: sample } of partsOf(args).filter(({ value }) => isScalar(value))) {
-    const usual = await object.copy().call(method, args, moment)
+    const usual = await tryCall(object.copy(), args)
     const valueIndexes: number[] = []
     for (const [i, { value, isResult }] of values.entries()) {
       const filled = withPart(args, path, value)
       // A call that succeeds with any value can only lack a token, which is a returned string.
-      const mayHelp = isError(usual) || (isResult && typeof value === 'string')
+      const mayHelp = usual.isError || (isResult && typeof value === 'string')
       if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
       // An answer that only repeats the value does not show that the class knows it.
-      const isUsual = (answer: Answer): boolean =>
-        [showAnswer(answer), showAnswer(answer).replaceAll(String(value), String(sample))].includes(showAnswer(usual))
+      const isUsual = ({ text, hasEffect }: typeof usual): boolean =>
+        hasEffect === usual.hasEffect && [text, text.replaceAll(String(value), String(sample))].includes(usual.text)
       const copy = object.copy()
-      if (isUsual(await copy.call(method, filled, moment))) continue
+      if (isUsual(await tryCall(copy, filled))) continue
       valueIndexes.push(i)
-      if (slots.length === 0) isClosing ||= isUsual(await copy.call(method, filled, moment))
+      if (slots.length === 0) isClosing ||= isUsual(await tryCall(copy, filled))
     }
     if (valueIndexes[0] === undefined) continue
     slots.push({ path, valueIndexes })

@@ -4,11 +4,20 @@ import { isOnSameState } from '@instar/simulator-runtime/internal'
 import type { Pool } from '../arguments/pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import { noCoverage } from '../coverage/gaps.js'
+import { DerivedOracle } from '../derived/derived-oracle.js'
 import { Flawed, flawed } from '../flaw.js'
 import type { EquivalentSource } from '../reference/equivalents.js'
 import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
 import { Reference, type Rewritten } from '../reference/reference.js'
-import { classOf, contractOf, hasCompleteState, reverseOf, revisionOf, type Lineage } from '../versions.js'
+import {
+  classOf,
+  contractOf,
+  hasCompleteState,
+  reverseOf,
+  revisionOf,
+  secondMemberId,
+  type Lineage
+} from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { applyLifeEvent, CheckedObject, type CommandId, type References } from './checked-object.js'
 import { compareShadowRun, Judge } from './judge.js'
@@ -49,6 +58,7 @@ class Runner {
   readonly #real: CheckedObject
   readonly #life: Life
   readonly #judge: Judge
+  readonly #oracle: DerivedOracle
   readonly #chooser: CallChooser
   readonly #coverage: CoverageRecorder
   readonly #trialWrites: TrialWrites
@@ -66,7 +76,13 @@ class Runner {
     this.#run = run
     this.#real = real
     this.#life = new Life(lineage, history.start)
-    this.#judge = new Judge({ lineage, life: this.#life, recorder, reference: () => this.#reference, failures })
+    const shared = { life: this.#life, reference: () => this.#reference }
+    this.#oracle = new DerivedOracle({
+      ...shared,
+      lineage: run.reference,
+      loadEntries: () => stored.entriesOf('object')
+    })
+    this.#judge = new Judge({ ...shared, lineage, recorder, oracle: this.#oracle, failures })
     this.#chooser = new CallChooser(pools, history, version => this.#reference.objectOf(revisionOf(lineage, version)))
     this.#coverage = new CoverageRecorder(lineage)
     this.#trialWrites = new TrialWrites(stored)
@@ -81,7 +97,8 @@ class Runner {
       }
       return this.#result()
     } catch (error) {
-      if (error instanceof Flawed) return { ...this.#result(), flaw: this.#trialWrites.explain(error.flaw) }
+      if (error instanceof Flawed)
+        return { ...this.#result(), flaw: this.#oracle.explain(this.#trialWrites.explain(error.flaw)) }
       throw error
     }
   }
@@ -93,6 +110,7 @@ class Runner {
   #result(): HistoryResult {
     const ran = { ...this.#run.history, steps: this.#taken, probes: this.#chooser.probes, isFixed: true }
     const events = this.#taken.filter(isEvent).length
+    for (const [step, { matchedNames }] of this.#oracle.converters) this.#coverage.matched(step, matchedNames)
     return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, ran }
   }
 
@@ -103,11 +121,12 @@ class Runner {
     const first = this.#reference.objectOf(1) as ReferenceObject
     for (const { call, moment } of setup) this.#chooser.remember(call, await first.call(call.method, call.args, moment))
     this.#ownFaults = new PreexistingFaults(reference, first, (call, message) => this.#coverage.skipped(call, message))
-    const callers = new Set(steps.flatMap(step => (isEvent(step) ? [] : [step.moment.caller])))
+    const callers = new Set(steps.flatMap(step => (isEvent(step) ? [] : [step.moment.caller]))).add(secondMemberId)
     const last = setup.at(-1)
     await this.#real.start(directory, this.#life, callers, last === undefined ? undefined : first.state)
     if (start > 1) await this.#note(`begin as version ${start}`)
     if (last !== undefined) await this.#note(`begin after ${setup.length} commands such as ${nameOf(last.call)}`)
+    await this.#oracle.refresh()
     await this.#probe()
   }
 
@@ -119,6 +138,7 @@ class Runner {
     if (step.event === 'upgrade') await this.#trialWrites.begin()
     const unreadable = step.event === 'rollBack' ? await this.#unreadableAfter() : undefined
     const reverse = step.event === 'rollBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
+    const { current } = this.#life
     await applyLifeEvent(step, {
       lineage,
       life: this.#life,
@@ -142,6 +162,9 @@ class Runner {
     this.#judge.assertSimulated()
     if (this.#real.recorder.flaw !== undefined) throw new Flawed(this.#real.recorder.flaw)
     if (step.event === 'upgrade') this.#coverage.upgradedTo(this.#life.current)
+    // Another class now computes the answers on the shared state, so only the oracle can judge them.
+    if ([...lineage.derived.keys()].some(each => each > current !== each > this.#life.current)) this.#judge.forget()
+    await this.#oracle.refresh()
     await this.#repeatLast()
     this.#judge.forgetUnserved()
     await this.#probe(step, reverse)
@@ -150,7 +173,7 @@ class Runner {
   }
 
   /**
-   * Describes an entry that the old class could not read if a patch (an upgrade that keeps the contract) were rolled back. The old class
+   * Describes an entry that the old class could not read if a patch or an extension were rolled back. The old class
    * would then run on the state that the new class wrote (§8).
    */
   async #unreadableAfter(): Promise<string | undefined> {
@@ -163,16 +186,20 @@ class Runner {
     return this.#trialWrites.examine(current, { version: before, readEntry, state })
   }
 
-  async #takeCall(step: CallStep): Promise<void> {
+  async #takeCall(planned: CallStep): Promise<void> {
+    if (!this.#life.serves(planned.call.version)) return
+    const step = await this.#chooser.chooseCaller(planned)
     const { beside, moment } = step
-    if (!this.#life.serves(step.call.version)) return
-    const call = await this.#chooser.choose(step)
+    const writeBack = this.#oracle.createWriteBack(step.call.version, this.#chooser.probes, moment)
+    const call = await this.#chooser.choose(step, writeBack)
     if ((await this.#ownFaults?.isFaulty(call, moment)) === true) return
     this.#taken.push({ ...step, call })
     this.#real.moment = moment
     await this.#callAndCompare(call, beside !== undefined && this.#life.serves(beside.version) ? beside : undefined)
+    if (this.#oracle.running !== undefined) await writeBack?.assertNothingErased(call, this.#oracle.running)
     this.#judge.forget()
     await this.#probe()
+    await this.#oracle.settle()
   }
 
   async #callAndCompare(call: Call, beside: Call | undefined): Promise<void> {
@@ -188,10 +215,13 @@ class Runner {
     const answering = this.#real.ask(call, id)
     const besideAnswers = beside === undefined ? [] : await this.#real.askMeanwhile(beside)
     const answer = await answering
-    if (this.#real.scheduled > scheduled) this.#coverage.scheduled(call)
+    if (this.#real.scheduled > scheduled) this.#coverage.hadEffect(call)
     if (id !== undefined) this.#last = { call, id, answer }
     await this.#check(call, answer, () => this.#compare(call, answer))
     await this.#note(callWords(call, answer), call.version)
+    const { running } = this.#oracle
+    if (isCommand) await this.#oracle.refresh(call)
+    if (running && this.#oracle.running?.state.equals(running.state) === false) this.#coverage.hadEffect(call)
     if (storedBefore !== undefined && !isError(answer)) this.#coverage.changed(call, storedBefore, await stored())
     const besideAfter = beside === undefined ? undefined : await this.#reference.ask(beside, this.#real.moment)
     if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return
@@ -254,9 +284,13 @@ class Runner {
 
   /** Checks an answer with `compare`. If the answer is correct, remembers its values for use as arguments of later calls. */
   async #check(call: Call, answer: Answer, compare: () => Promise<void>): Promise<void> {
-    await compare().catch((error: unknown) => this.#fail(error, callWords(call, answer), call))
+    await this.#oracle
+      .examine(call, answer)
+      .then(compare)
+      .catch((error: unknown) => this.#fail(error, callWords(call, answer), call))
     this.#chooser.remember(call, answer)
     this.#coverage.answered(call, answer)
+    this.#coverage.simulated(call, answer, this.#life.current)
   }
 
   /** Ends the transcript with the call that showed a mistake, and throws the error. */

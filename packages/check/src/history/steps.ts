@@ -1,3 +1,5 @@
+import { canExtendChain, type SimulationModel } from '@instar/core'
+import { revisionsOf } from '@instar/simulator-runtime/internal'
 import type { Accepts } from '../arguments/parts.js'
 import type { Random } from '../random.js'
 import type { RequestMoment } from '../reference/reference-object.js'
@@ -46,6 +48,8 @@ export interface History {
 
 export class Life {
   readonly #versions: Versions
+  readonly #revisions: readonly number[]
+  readonly #derived: Lineage['derived']
   low = 1
   high = 1
   current = 1
@@ -53,7 +57,12 @@ export class Life {
   before: number | undefined
 
   /** @param start the version with which a new peer begins. It also serves all earlier versions. */
-  constructor({ versions }: Pick<Lineage, 'versions'>, start = 1) {
+  constructor(
+    { versions, revisions = revisionsOf(versions), derived = new Map() }: Pick<Lineage, 'versions'> & Partial<Lineage>,
+    start = 1
+  ) {
+    this.#revisions = revisions
+    this.#derived = derived
     this.#versions = versions
     this.high = start
     this.current = start
@@ -67,18 +76,20 @@ export class Life {
   allows(step: LifeEvent): boolean {
     switch (step.event) {
       case 'introduce':
-        return simulates(this.#versions[this.high], 'future')
+        return simulates(this.#versions[this.high], 'future') && this.#formsChain(this.current, this.high + 1)
       case 'withdraw':
         return this.high > this.current
       case 'upgrade':
-        return this.before === undefined && this.current + step.by <= this.#versions.length
+        return (
+          this.before === undefined && this.current + step.by <= this.#versions.length && this.#fitsOneSwitch(step.by)
+        )
       case 'rollBack':
-        // A rollback that loses data also loses the states of older simulation objects. So allow it only if no version older than its
-        // target is served.
+        // A rollback that loses data also loses the states of older simulation objects. So allow it only if they have none.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
-          (isLossless(this.#versions[this.current - 1]) || this.before === this.low)
+          (reverseOf(this.#versions[this.before]) !== undefined || this.#formsChain(this.before, this.high)) &&
+          (isLossless(this.#versions[this.current - 1]) || this.#hasNoPastStates(this.before))
         )
       case 'commit':
         return this.before !== undefined
@@ -121,13 +132,37 @@ export class Life {
     }
   }
 
+  /** Whether a peer that runs `current` can chain the simulation objects up to `served`. A twin cannot follow a direct one (§7). */
+  #formsChain(current: number, served: number): boolean {
+    const role = served < current ? 'past' : 'future'
+    const models = this.#versions.flatMap((each, i): SimulationModel[] => {
+      const isBetween = i >= Math.min(current, served) && i < Math.max(current, served)
+      if (!isBetween || this.#revisions[i] !== i + 1) return []
+      return [(each.instar === 'upgrade' ? each[role]?.model : undefined) ?? 'direct']
+    })
+    if (role === 'past') models.reverse()
+    return models.every((model, i) => canExtendChain(model, models.slice(0, i), []))
+  }
+
+  /** One switch cannot pass both a twin and an extension. */
+  #fitsOneSwitch(by: number): boolean {
+    const passed = this.#versions.slice(this.current, this.current + by)
+    const hasTwin = passed.some(each => each.instar === 'upgrade' && each.map !== undefined)
+    return !hasTwin || passed.every((_, i) => this.#derived.get(this.current + i + 1)?.isExtension !== true)
+  }
+
+  /** Whether all served versions below this one have derived simulation objects, which keep no state. */
+  #hasNoPastStates(version: number): boolean {
+    return version === this.low || (this.#derived.has(version) && this.#hasNoPastStates(version - 1))
+  }
+
   /**
    * Returns the oldest version that can still be served. After an upgrade without a past simulation object, no earlier version can be
    * served.
    */
   #lowestBehind(low: number, current: number): number {
     for (let version = current; version > low; version--) {
-      if (!simulates(this.#versions[version - 1], 'past')) return version
+      if (!simulates(this.#versions[version - 1], 'past') || !this.#formsChain(current, version - 1)) return version
     }
     return low
   }

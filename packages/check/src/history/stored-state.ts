@@ -120,6 +120,7 @@ export class TrialWrites {
         return `${entry}, which version ${version} cannot read after rolling back: ${messageOf(error)}`
       }
       const usual = expected?.get(key)
+      if (expected === undefined) this.#unusual = entry
       if (expected === undefined || (usual !== undefined && isSameValue(usual, value))) continue
       const other = usual === undefined ? 'does not write it' : `writes ${showValue(usual)}`
       this.#unusual ??= `${entry}, and version ${version} ${other}`

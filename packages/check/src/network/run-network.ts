@@ -17,7 +17,7 @@ import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } 
 import { show } from '../plain-values.js'
 import { pick } from '../random.js'
 import { nameOf } from '../reference/calls.js'
-import { contractOf, reverseOf, type Lineage, type Versions } from '../versions.js'
+import { contractOf, haveSameTypes, reverseOf, type Lineage, type Versions } from '../versions.js'
 import { introduce, type NetworkEvent, type NetworkStep, type Scenario } from './scenario.js'
 import { restCaller, storyOf, type StoryLine } from './story.js'
 
@@ -413,6 +413,9 @@ class CheckedNode {
     const all = revisions.map((_, i) => i + 1)
     const exact = this.known.get(contract) ?? all.find(version => contractOf(this, version) === contract)
     if (exact !== undefined) return all.filter(version => revisions[version - 1] === revisions[exact - 1])
-    return all.filter(version => areSameContracts(contractOf(this, version), contract))
+    const alike = all.filter(version => areSameContracts(contractOf(this, version), contract))
+    // The versions around a derived upgrade often differ only in their types.
+    const same = alike.filter(version => haveSameTypes(contractOf(this, version), contract))
+    return same.length > 0 ? same : alike
   }
 }

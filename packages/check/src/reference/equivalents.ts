@@ -54,6 +54,7 @@ export async function runAll(
     executed.push({
       method,
       args: await validated(object, method, args),
+      givenArgs: args,
       result: answer.value,
       before,
       after: object.state.copy(),

@@ -11,6 +11,8 @@ export type Side = 'old' | 'new'
 export interface Executed {
   readonly method: string
   readonly args: readonly unknown[]
+  /** The arguments before their validator has changed them. */
+  readonly givenArgs: readonly unknown[]
   readonly result: unknown
   readonly before: MemoryState
   readonly after: MemoryState

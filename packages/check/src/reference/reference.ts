@@ -30,14 +30,16 @@ export interface Rewritten {
 
 /**
  * Predicts the correct answers of every version (R9). The real class of each version runs on its own state. After each command, the
- * functions of the specifications update the states of all other versions. The answers of versions without a specification cannot be
- * predicted.
+ * functions of the specifications update the states of all other versions. A command ends the predictions beyond an upgrade without a
+ * specification. For a derived upgrade, the `DerivedOracle` then fills them in again.
  */
 export class Reference {
   readonly #lineage: Lineage
   readonly #links: ReadonlyMap<number, Link>
   readonly #samples: EquivalentSource
   #members = new Map<number, ReferenceObject>()
+  /** The served revisions whose state is unknown. They may hold data of their own, so `map` cannot recreate their state. */
+  #unknown = new Set<number>()
 
   private constructor(lineage: Lineage, samples: EquivalentSource) {
     this.#lineage = lineage
@@ -76,6 +78,7 @@ export class Reference {
   copy(): Reference {
     const copy = new Reference(this.#lineage, this.#samples)
     copy.#members = new Map([...this.#members].map(([revision, each]) => [revision, each.copy()]))
+    copy.#unknown = new Set(this.#unknown)
     return copy
   }
 
@@ -103,11 +106,11 @@ export class Reference {
 
   /** Creates the expected state of a new version from that of the previous version, using the specification's `map`. */
   async introduce(revision: number): Promise<void> {
-    if (this.#members.has(revision)) return
+    if (this.#members.has(revision) || this.#unknown.has(revision)) return
     const from = this.#neighbour(revision, -1)
     const link = this.#links.get(revision)
     const old = from === undefined ? undefined : this.#members.get(from)
-    if (link === undefined || old === undefined) return
+    if (link === undefined || old === undefined) return void this.#unknown.add(revision)
     const next = await link.map(await link.read('old', old.state))
     const state = await link.write('new', next)
     this.#members.set(revision, new ReferenceObject(classOf(this.#lineage, revision), revision, state))
@@ -116,6 +119,22 @@ export class Reference {
   /** Removes a version that is no longer served. Data that only this version had is lost (R22). */
   drop(revision: number): void {
     this.#members.delete(revision)
+    this.#unknown.delete(revision)
+  }
+
+  /** Takes an object as the expected state of a revision. */
+  adopt(revision: number, object: ReferenceObject): void {
+    this.#members.set(revision, object)
+    this.#unknown.delete(revision)
+  }
+
+  /** Ends the predictions for the revision `from`, and for all revisions beyond it in this direction. */
+  forget(from: number, direction: -1 | 1): void {
+    for (const revision of this.#members.keys()) {
+      if ((revision - from) * direction < 0) continue
+      this.#members.delete(revision)
+      this.#unknown.add(revision)
+    }
   }
 
   /** Returns the specification's reason for refusing this call while version `current` runs, or `undefined` if it must be served (R8). */
@@ -155,7 +174,7 @@ export class Reference {
     if (object === undefined) {
       // Without an expected state for this version, the effects of a command are unknown. So a command ends the predictions for all
       // versions.
-      if (kind === 'command') this.#members.clear()
+      if (kind === 'command') this.forget(1, 1)
       return undefined
     }
     const before = object.state.copy()
@@ -170,6 +189,7 @@ export class Reference {
     const executed: Executed = {
       method,
       args: valid,
+      givenArgs: args,
       result: answer.value,
       before,
       after: object.state,
@@ -187,11 +207,13 @@ export class Reference {
     observed: Observed
   ): Promise<void> {
     const next = this.#neighbour(revision, direction)
-    const other = next === undefined ? undefined : this.#members.get(next)
-    if (next === undefined || other === undefined) return
+    if (next === undefined) return
+    const other = this.#members.get(next)
     const link = this.#links.get(Math.max(revision, next))
-    if (link === undefined || calls === undefined) {
-      this.#forget(next, direction)
+    const passed = direction === 1 ? await this.#passDerived(next, calls, moment) : undefined
+    if (passed !== undefined) return this.#runShadows(next, direction, passed, moment, observed)
+    if (other === undefined || link === undefined || calls === undefined) {
+      this.forget(next, direction)
       return
     }
     const [own, its]: [Side, Side] = direction === 1 ? ['old', 'new'] : ['new', 'old']
@@ -205,7 +227,7 @@ export class Reference {
     const beyond = this.#neighbour(next, direction)
     const isLast = beyond === undefined || !this.#members.has(beyond)
     if (seen === 'opaque') {
-      if (!isLast) this.#forget(beyond, direction)
+      if (!isLast) this.forget(beyond, direction)
       return
     }
     const reads = (state: MemoryState): Promise<unknown> => link.read(its, state)
@@ -216,18 +238,29 @@ export class Reference {
     await this.#runShadows(next, direction, equivalent ?? (await equivalentOf(target, this.#samples)), moment, observed)
   }
 
+  /** Repeats an old command at the new class of a derived upgrade. Otherwise old callers would end the check of a later specification. */
+  async #passDerived(
+    revision: number,
+    calls: readonly Executed[] | undefined,
+    moment: RequestMoment
+  ): Promise<readonly Executed[] | undefined> {
+    const [call, ...others] = calls ?? []
+    const object = this.#members.get(revision)
+    const pair = this.#lineage.derived.get(revision)?.derivation.methods.find(each => each.old === call?.method)
+    const isNeeded = [...this.#links.keys()].some(each => each > revision && this.knows(each))
+    if (!isNeeded || !call || others.length > 0 || !object || pair?.byHand.past !== false) return undefined
+    const args = pair.args.up(call.givenArgs) as readonly unknown[]
+    const executed = await runAll(object, [{ method: pair.new, args, result: undefined }], moment)
+    if (executed?.[0] !== undefined) object.become(executed[0].after.copy())
+    return executed
+  }
+
   async #assertInvariant(link: Link, revision: number, next: number, calls: readonly Executed[]): Promise<void> {
     const [from, to] = [Math.min(revision, next), Math.max(revision, next)]
     const [old, young] = [this.#members.get(from), this.#members.get(to)]
     if (old === undefined || young === undefined) return
     const when = `after ${showCalls(calls)} at version ${revision} and its shadow`
     await link.assertInvariant(await link.read('old', old.state), await link.read('new', young.state), when)
-  }
-
-  #forget(from: number, direction: -1 | 1): void {
-    for (const revision of [...this.#members.keys()]) {
-      if ((revision - from) * direction >= 0) this.#members.delete(revision)
-    }
   }
 
   #neighbour(revision: number, direction: -1 | 1): number | undefined {

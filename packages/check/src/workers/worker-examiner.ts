@@ -129,7 +129,7 @@ export interface WorkerData {
 
 /** What the specifications cover. */
 export interface Specified {
-  /** The versions that have no specification. */
+  /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
   readonly hasNetwork: boolean
 }

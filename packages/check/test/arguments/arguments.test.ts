@@ -66,16 +66,35 @@ describe('arguments from validators', () => {
     }
   })
 
+  it.each([
+    ['valibot', v.strictTuple([v.object({ a: v.optional(v.literal(1)) }), v.optional(v.null())]), 4],
+    ['bounds', v.strictTuple([v.pipe(v.number(), v.minValue(50)), v.pipe(v.string(), v.length(4))]), 9],
+    ['formats', v.strictTuple([v.pipe(v.string(), v.uuid()), v.pipe(v.string(), v.regex(/^\d{3}$/))]), 6],
+    ['records of lists', v.strictTuple([v.record(v.picklist(['x']), v.array(v.literal(1)))]), 4],
+    ['zod with other types than JSON', z.tuple([z.date(), z.bigint(), z.email()]), 12],
+    ['arktype with a date', type(['Date', 'boolean']) as ArgumentsSchema, 4]
+  ])('are valid without a JSON schema: %s', (_, input, count) => {
+    const arbitrary = generatorsOf(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
+    const samples = fc.sample(arbitrary, { numRuns: 50, seed: 2 })
+    expect(samples.filter(args => !isValid(contractOf(input).methods.take, args))).toEqual([])
+    expect(made(input).size).toBe(count)
+  })
+
+  it('are finite for a recursive type without a JSON schema', () => {
+    const node: v.GenericSchema = v.object({ name: v.string(), next: v.optional(v.lazy(() => node)) })
+    expect(made(v.strictTuple([node]))).toContain('[{ name: "a", next: { name: "b" } }]')
+  })
+
   it('lists all methods for which no arguments can be derived', () => {
     const contract = defineContract('Diary', {
-      note: command(z.tuple([z.date()]), z.void()),
-      find: query(v.strictTuple([v.string()]), z.void()),
+      note: command(z.tuple([z.custom(value => value === 7)]), z.void()),
+      find: query(v.strictTuple([v.custom(value => value === 'x')]), z.void()),
       size: query(z.tuple([]), z.int())
     })
     expect(() => generatorsOf(contract, {})).toThrow(
       /^Cannot generate arguments for Diary.note \(.*\), Diary.find \(.*\). Provide them with defineCalls: arguments: { note: fc => fc.tuple\(…\) }\.$/
     )
-    const given = { note: () => fc.constant([new Date(0)]), find: () => fc.constant(['x']) }
+    const given = { note: () => fc.constant([7]), find: () => fc.constant(['x']) }
     expect([...generatorsOf(contract, given).keys()]).toEqual(['note', 'find', 'size'])
   })
 })

@@ -55,7 +55,7 @@ const check = (patch: typeof Vault, init: Partial<CheckUpgradeInit>) =>
 
 describe('opening calls', { timeout: 60_000 }, () => {
   it('are suggested by a check that does not get past a login', async () => {
-    expect(describeReport(await check(listing(2), {}))).toMatch(
+    expect(describeReport(await check(listing(2), { budget: { histories: 1 } }))).toMatch(
       /never succeeded: .*v1\.put\. Use defineCalls .* a login/
     )
   })

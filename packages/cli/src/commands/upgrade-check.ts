@@ -32,11 +32,11 @@ export function addUpgradeCheck(upgrade: Command): void {
     .argument('<upgrades...>', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
-      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with your specification. If an answer is wrong, the command shows the shortest history that produces the wrong answer. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
+      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with the answer of the class of its version. Patches, extensions and derived upgrades need no specification for this. If an answer is wrong, the command shows the shortest history that produces the wrong answer. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
     )
     .option(
       '--specification <file>',
-      'the specification of an upgrade; may be repeated (default: <module>.specification.ts next to each module)',
+      'a file with a specification, a network or opening calls; may be repeated (default: <module>.specification.ts next to each module)',
       collect
     )
     .option(
@@ -92,6 +92,7 @@ const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
   'neverUpgraded',
   'neverSucceeded',
   'neverChanged',
+  'neverStored',
   'neverFinished'
 ]
 

@@ -1,0 +1,250 @@
+// Predicts answers across derived upgrades and extensions, which have no specification.
+//
+// Such versions share one stored state. After each step, the oracle converts the real state to each served version, and gives it to that
+// version's class. The classes know nothing of the converters, so a wrong converter makes them disagree with the simulation objects.
+//
+// - An old class keeps its own state while only its callers write. So it also judges the transform and its reverse.
+// - An old class cannot judge data that only the new contract can write. Such a command ends the predictions across its upgrade.
+// - A new class may fill in fields for which a future simulation object has only a default. So these answers are compared after `down`.
+//   Likewise, old answers are compared after `up` if the author drops old data on purpose.
+
+import { defined } from '@instar/core'
+import { isOnSameState } from '@instar/simulator-runtime/internal'
+import type { Arguments } from '../arguments/parts.js'
+import { Flawed, type Flaw } from '../flaw.js'
+import { sameAnswer, type Call } from '../reference/calls.js'
+import { MemoryState, type Entries } from '../reference/memory-state.js'
+import { isError, ReferenceObject, type Answer, type RequestMoment } from '../reference/reference-object.js'
+import type { Reference } from '../reference/reference.js'
+import { classOf, contractOf, revisionOf, type DerivedStep, type Lineage } from '../versions.js'
+import { findPair, losesOnPurpose, toNewArguments, toOldArguments, type Direction } from './round-trip.js'
+import { StateConverter } from './state-converter.js'
+import { WriteBack } from './write-back.js'
+
+interface DerivedOracleInit {
+  readonly lineage: Lineage
+  /** The running version, and the range of served versions. */
+  readonly life: Readonly<Record<'low' | 'current' | 'high', number>>
+  readonly reference: () => Reference
+  /** Returns the real state of the running class. */
+  readonly loadEntries: () => Promise<Entries>
+}
+
+/** Judges the derived upgrades and extensions of one history. It does nothing if there are none. */
+export class DerivedOracle {
+  readonly converters: ReadonlyMap<DerivedStep, StateConverter>
+  readonly #init: DerivedOracleInit
+  readonly #steps: readonly DerivedStep[]
+  /** The upgrades whose new class has run a command that the old contract cannot express. */
+  readonly #withNewData = new Set<DerivedStep>()
+  /** The calls whose arguments have been checked. Most queries repeat after each step. */
+  readonly #examined = new WeakSet<Call>()
+  /** The revision whose expected state comes from its own last command, although the real state may lack some of that command's data. */
+  #approximated: number | undefined
+  #running: ReferenceObject | undefined
+
+  constructor(init: DerivedOracleInit) {
+    this.#init = init
+    this.#steps = [...init.lineage.derived.values()]
+    this.converters = new Map(this.#steps.map(step => [step, new StateConverter(step)]))
+  }
+
+  /**
+   * Checks the converters on the real state, and fills in the expected states. Call it after each change.
+   *
+   * @param command the command that has just run. Its class keeps its own state, so that the next queries judge the command's effect
+   * @throws Flawed
+   */
+  async refresh(command?: Call): Promise<void> {
+    if (this.#steps.length === 0) return
+    const { lineage, life, loadEntries } = this.#init
+    const reference = this.#init.reference()
+    const called = command && revisionOf(lineage, command.version)
+    const own = called === undefined ? undefined : reference.objectOf(called)
+    for (const step of this.#steps) {
+      if (step.version > life.current) reference.forget(step.version, 1)
+      else if (losesOnPurpose(step) || this.#withNewData.has(step)) reference.forget(step.version - 1, -1)
+    }
+    // A past method by hand may do less than the old class, because the new class has dropped data.
+    const isApproximated = own && called && !reference.knows(called) && !this.#isLossyByHand(command)
+    this.#approximated = isApproximated ? called : undefined
+    if (isApproximated) reference.adopt(called, own)
+    const entries = await loadEntries()
+    this.#running = this.#createObject(life.current, entries)
+    this.#fillIn(life.current, entries)
+    await this.#spread(entries, 'up')
+    await this.#spread(entries, 'down')
+  }
+
+  /** Call this when the queries after a command have ended. */
+  async settle(): Promise<void> {
+    if (this.#approximated !== undefined) await this.refresh()
+  }
+
+  /** Checks the converters on the arguments of a call, and notes whether the call has written new data. @throws Flawed */
+  async examine(call: Call, answer: Answer): Promise<void> {
+    // The class itself has refused a failed call, so no real caller depends on its arguments.
+    if (this.#steps.length === 0 || (isError(answer) && !['Disallowed', 'OutOfContract'].includes(answer.code))) return
+    if (!this.#examined.has(call)) await this.#assertConvertible(call)
+    this.#examined.add(call)
+    if (!isError(answer) && this.#isCommand(call)) await this.#noteNewData(call)
+  }
+
+  async #assertConvertible(call: Call): Promise<void> {
+    let { method, args } = call
+    for (const step of this.#listSteps(call.version, this.#init.lineage.versions.length)) {
+      const pair = findPair(step, 'up', method)
+      const next: Arguments | undefined =
+        pair?.byHand.past === false ? await toNewArguments(step, pair, args) : undefined
+      if (pair === undefined || next === undefined) break
+      args = next
+      method = pair.new
+    }
+  }
+
+  /** Returns whether an answer fits the expected one, apart from data that the running version does not have. */
+  fits(call: Call, answer: Answer, expected: Answer): boolean {
+    if (sameAnswer(answer, expected) || this.#isLossyByHand(call)) return true
+    const { lineage, life } = this.#init
+    const steps = this.#listSteps(call.version, life.current)
+    const direction = call.version > life.current ? 'down' : 'up'
+    const converters: Array<(value: unknown) => unknown> = []
+    let { method } = call
+    for (const step of direction === 'down' || steps.some(losesOnPurpose) ? steps : []) {
+      const pair = findPair(step, direction, method)
+      // A new method by hand has no converter. Only its queries on a converted state must be exact (R10).
+      if (pair === undefined) return this.#isCommand(call) || this.#approximated !== undefined
+      converters.push(pair.result[direction])
+      method = direction === 'up' ? pair.new : pair.old
+    }
+    // Some validators pass on undeclared fields, such as those that an extension has stored.
+    const later = this.#listSteps(call.version, lineage.versions.length)
+    const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
+    const strips = extensions.flatMap(step => findPair(step, 'up', call.method)?.result.down ?? [])
+    return [converters, strips.toReversed()].some(each => areSameAfter(each, answer, expected))
+  }
+
+  /** Returns the examiner for the commands of a version in the present state, if derived simulation objects serve it as a past version. */
+  createWriteBack(version: number, probes: readonly Call[], moment: RequestMoment): WriteBack | undefined {
+    const { lineage, life } = this.#init
+    const steps = version < life.current ? this.#listSteps(version, life.current) : []
+    if (this.#running === undefined || steps.at(-1)?.version !== revisionOf(lineage, life.current)) return undefined
+    const queries = probes.filter(each => each.version === life.current)
+    return new WriteBack({ steps, object: this.#running, queries, moment })
+  }
+
+  /** The running class with the real state, as of the last {@link refresh}. */
+  get running(): ReferenceObject | undefined {
+    return this.#running
+  }
+
+  /** Adds the likely causes to a wrong answer. */
+  explain(flaw: Flaw): Flaw {
+    if (!['type', 'sequence', 'identity'].includes(flaw.kind)) return flaw
+    const { low, high } = this.#init.life
+    const hints = [...this.converters].flatMap(([{ version }, converter]) =>
+      version >= low && version <= high + 1 ? (converter.describeUnnamedEntries() ?? []) : []
+    )
+    return { ...flaw, text: [flaw.text, ...hints].join('. ') }
+  }
+
+  /** Converts a state from version to version, until an upgrade with a transform of the author. */
+  async #spread(real: Entries, direction: Direction): Promise<void> {
+    const { lineage, life } = this.#init
+    const by = direction === 'up' ? 1 : -1
+    let entries = real
+    let isPredictable = true
+    for (let version = life.current + by; version >= life.low && version <= lineage.versions.length; version += by) {
+      const crossed = direction === 'up' ? version : version + 1
+      const step = lineage.derived.get(crossed)
+      if (step === undefined && !isOnSameState(lineage.versions[crossed - 1])) return
+      if (step === undefined) continue
+      try {
+        entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
+      } catch (error) {
+        // No peer converts these entries: the converter was published before the class that has stored them.
+        if (error instanceof Flawed && direction === 'down' && crossed < revisionOf(lineage, life.current)) return
+        throw error
+      }
+      isPredictable &&= !this.#withNewData.has(step)
+      if (isPredictable && version <= life.high) this.#fillIn(version, entries)
+    }
+  }
+
+  #fillIn(version: number, entries: Entries): void {
+    const reference = this.#init.reference()
+    const revision = revisionOf(this.#init.lineage, version)
+    // After a migration, the views of a specification may not fit the real state.
+    const isUnreadable = reference.viewOf(revision) !== undefined && this.#findUnpatched(version) !== revision
+    if (reference.knows(revision) || isUnreadable) return
+    reference.adopt(revision, this.#createObject(this.#findUnpatched(version), entries))
+  }
+
+  /** Returns the version before any patches, because a patch must give the answers of that class. */
+  #findUnpatched(version: number): number {
+    const { lineage } = this.#init
+    const isPatch = revisionOf(lineage, version) < version && isOnSameState(lineage.versions[version - 1])
+    return isPatch ? this.#findUnpatched(version - 1) : version
+  }
+
+  #createObject(version: number, entries: Entries): ReferenceObject {
+    const { lineage } = this.#init
+    const definition = lineage.versions[version - 1] as Lineage['versions'][number]
+    const first = classOf(lineage, revisionOf(lineage, version))
+    const { implementation, config } = definition.instar === 'class' ? definition : definition.to
+    const code = implementation === first.implementation ? first : { ...first, implementation, ...defined({ config }) }
+    return new ReferenceObject(code, version, MemoryState.fromEntries(entries))
+  }
+
+  async #noteNewData(call: Call): Promise<void> {
+    let oldest = call.version
+    let { method, args } = call
+    for (const step of this.#listSteps(call.version, 1)) {
+      const pair = findPair(step, 'down', method)
+      const old: Arguments | undefined =
+        pair?.byHand.future === false ? await toOldArguments(step, pair, args) : undefined
+      if (pair === undefined || old === undefined) break
+      args = old
+      method = pair.old
+      oldest = step.version - 1
+    }
+    for (const step of this.#steps)
+      if (step.version <= Math.min(oldest, this.#init.life.current)) this.#withNewData.add(step)
+  }
+
+  /** Whether an old call passes both a method by hand and an upgrade that drops data. */
+  #isLossyByHand({ version, method }: Call): boolean {
+    const { current } = this.#init.life
+    const steps = version < current ? this.#listSteps(version, current) : []
+    let name = method
+    for (const step of steps) {
+      const pair = findPair(step, 'up', name)
+      if (pair === undefined || pair.byHand.past) return steps.some(losesOnPurpose)
+      name = pair.new
+    }
+    return false
+  }
+
+  #isCommand({ version, method }: Call): boolean {
+    return contractOf(this.#init.lineage, version).methods[method]?.kind === 'command'
+  }
+
+  /** Lists the upgrades on the way from one version to another. The list ends before the first one that is not derived. */
+  #listSteps(from: number, to: number): readonly DerivedStep[] {
+    const { classes, derived } = this.#init.lineage
+    const revisions = [...classes.keys()].filter(each => each > Math.min(from, to) && each <= Math.max(from, to))
+    const steps = (from < to ? revisions : revisions.toReversed()).map(each => derived.get(each))
+    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedStep[]
+  }
+}
+
+function areSameAfter(converters: ReadonlyArray<(value: unknown) => unknown>, a: Answer, b: Answer): boolean {
+  const convert = (answer: Answer): Answer =>
+    isError(answer) ? answer : { value: converters.reduce((value, each) => each(value), answer.value) }
+  try {
+    return sameAnswer(convert(a), convert(b))
+  } catch {
+    // The caller reports the difference between the unconverted answers.
+    return false
+  }
+}

@@ -1,0 +1,120 @@
+// Tests the author's converters on single values. It uses the same rules as a peer, but names the converter that is at fault.
+
+import { messageOf } from '@instar/core'
+import { findLoss, findLostItem, issueWords } from '@instar/simulator-runtime/internal'
+import { isList, isPlainObject, type Arguments } from '../arguments/parts.js'
+import { Flawed, flawed } from '../flaw.js'
+import { show, showDifference } from '../plain-values.js'
+import type { Side } from '../reference/link.js'
+import type { DerivedStep } from '../versions.js'
+
+/** `up` converts from the old version to the new one. */
+export type Direction = 'up' | 'down'
+type MethodPair = DerivedStep['derivation']['methods'][number]
+
+/** The converters and validators of one type. */
+export interface ConvertedType extends Readonly<Record<Direction, (value: unknown) => unknown>> {
+  readonly step: DerivedStep
+  /** Names the value in messages, such as `the entry "issues/1"`. */
+  readonly subject: string
+  /** Returns the value as the class gets it. @throws Error with the validator's complaint */
+  readonly validate: (side: Side, value: unknown) => Promise<unknown>
+}
+
+/** Finds a method by its old name for `up`, and by its new name for `down`. */
+export function findPair({ derivation }: DerivedStep, direction: Direction, method: string): MethodPair | undefined {
+  return derivation.methods.find(each => each[direction === 'up' ? 'old' : 'new'] === method)
+}
+
+/** Returns whether the author has declared that `up` drops data. */
+export function losesOnPurpose({ derivation }: DerivedStep): boolean {
+  return derivation.removed.length > 0 || derivation.loses.length > 0
+}
+
+/** Converts and validates a value. @throws Flawed */
+export async function convertValid(type: ConvertedType, direction: Direction, value: unknown): Promise<unknown> {
+  const converter = `\`${direction}\` of version ${type.step.version}`
+  const side = direction === 'up' ? 'new' : 'old'
+  let converted: unknown
+  try {
+    converted = type[direction](structuredClone(value))
+  } catch (error) {
+    throw flawed('converter', `${converter} throws for ${type.subject}: ${messageOf(error)}`, { actual: show(value) })
+  }
+  return type.validate(side, converted).catch((error: unknown) => {
+    const text = `${converter} converts ${type.subject} to a value that the ${side} type refuses (${messageOf(error)})`
+    throw flawed('converter', text, { actual: `${show(value)} → ${show(converted)}` })
+  })
+}
+
+/** Converts an old value, and checks that `down` restores all that the author does not drop on purpose. @throws Flawed */
+export async function convertUpAndBack(type: ConvertedType, value: unknown): Promise<unknown> {
+  const { version, derivation } = type.step
+  const converted = await convertValid(type, 'up', value)
+  const restored = await convertValid(type, 'down', converted)
+  const lost = findLoss(withoutFields(value, derivation.removed), restored)
+  if (lost === undefined || derivation.loses.length > 0) return converted
+  const part = lost === '' ? '' : `${lost.replace(/^\./, '')} in `
+  const text = `\`up\` and then \`down\` of version ${version} change ${part}${type.subject}. \`up\` gives ${show(converted)}`
+  throw flawed('converter', text, showDifference(value, restored))
+}
+
+/**
+ * Returns the new arguments of an old call, or `undefined` if `up` throws `Disallowed`.
+ *
+ * @throws Flawed if an upgraded peer would refuse the call for no declared reason
+ */
+export async function toNewArguments(
+  step: DerivedStep,
+  pair: MethodPair,
+  args: Arguments
+): Promise<Arguments | undefined> {
+  const type = createArgumentsType(step, pair)
+  const valid = await type.validate('old', args)
+  try {
+    type.up(valid)
+  } catch (error) {
+    // The round trip below reports every other error.
+    if ((error as { instar?: unknown } | undefined)?.instar === 'disallowed') return undefined
+  }
+  return (await convertUpAndBack(type, valid)) as Arguments
+}
+
+/** Returns the old arguments of a new call, or `undefined` if the old contract cannot express them. */
+export async function toOldArguments(
+  step: DerivedStep,
+  pair: MethodPair,
+  args: Arguments
+): Promise<Arguments | undefined> {
+  const type = createArgumentsType(step, pair)
+  try {
+    const valid = (await type.validate('new', args)) as Arguments
+    const old = (await convertValid(type, 'down', valid)) as Arguments
+    return findLostItem(valid, (await convertValid(type, 'up', old)) as Arguments) === undefined ? old : undefined
+  } catch (error) {
+    if (error instanceof Flawed) return undefined
+    throw error
+  }
+}
+
+function createArgumentsType(step: DerivedStep, pair: MethodPair): ConvertedType {
+  return {
+    ...pair.args,
+    step,
+    subject: `the arguments of ${pair.old}`,
+    async validate(side, value) {
+      const result = await step[side === 'old' ? 'past' : 'future'].inputs?.get(pair[side])?.validate(value)
+      if (result?.issues !== undefined) throw new Error(issueWords(result.issues))
+      // An absent last argument equals `undefined`.
+      const args = (result?.value ?? value) as Arguments
+      return args.slice(0, args.findLastIndex(each => each !== undefined) + 1)
+    }
+  }
+}
+
+function withoutFields(value: unknown, names: readonly string[]): unknown {
+  if (isList(value)) return value.map(each => withoutFields(each, names))
+  if (!isPlainObject(value)) return value
+  const kept = Object.entries(value).filter(([key]) => !names.includes(key))
+  return Object.fromEntries(kept.map(([key, each]) => [key, withoutFields(each, names)]))
+}

@@ -1,0 +1,82 @@
+import { EntryOfState, type ByteKey } from '@instar/simulator-runtime/internal'
+import { isPlainObject, partsOf } from '../arguments/parts.js'
+import { flawed } from '../flaw.js'
+import { show } from '../plain-values.js'
+import { nameOfKey, valueOf, type Entries } from '../reference/memory-state.js'
+import type { DerivedStep } from '../versions.js'
+import { convertUpAndBack, convertValid, type ConvertedType, type Direction } from './round-trip.js'
+
+const unnamedEntriesMax = 5
+
+/** Converts the states of one history as a derived upgrade does, and checks each converted entry. */
+export class StateConverter {
+  /** The names in `stored` that have matched an entry. */
+  readonly matchedNames = new Set<string>()
+  readonly #step: DerivedStep
+  /** For each sublevel, an entry that has fields and that `stored` does not name. */
+  readonly #unnamedEntries = new Map<string, string>()
+  /** The last conversion of each direction. Most entries stay the same from one step to the next. */
+  readonly #last = new Map<Direction, { readonly from: Entries; readonly to: Entries }>()
+
+  constructor(step: DerivedStep) {
+    this.#step = step
+  }
+
+  /** @throws Flawed if an entry cannot be converted, or if an old entry does not survive the round trip */
+  async convert(from: Entries, direction: Direction): Promise<Entries> {
+    if (this.#step.isExtension) return from
+    const last = this.#last.get(direction)
+    const to = new Map<ByteKey, Buffer>()
+    for (const [key, bytes] of from) {
+      const known = last?.from.get(key)?.equals(bytes) === true ? last.to.get(key) : undefined
+      to.set(key, known ?? (await this.#convertEntry(key, bytes, direction)))
+    }
+    this.#last.set(direction, { from, to })
+    return to
+  }
+
+  /** Describes the entries that `stored` may have forgotten, or returns `undefined` if there are none. */
+  describeUnnamedEntries(): string | undefined {
+    if (this.#unnamedEntries.size === 0) return undefined
+    const { version, derivation } = this.#step
+    const entries = [...this.#unnamedEntries.values()].slice(-unnamedEntriesMax).map(show).join(', ')
+    const unmatched = derivation.stored.filter(name => !this.matchedNames.has(name)).map(show)
+    const misspelt = unmatched.length === 0 ? '' : `, and no entry of this history matches its ${unmatched.join(', ')}`
+    return `\`stored\` of version ${version} does not name ${entries}${misspelt}. Name each entry that holds a changed type`
+  }
+
+  async #convertEntry(key: ByteKey, bytes: Buffer, direction: Direction): Promise<Buffer> {
+    const step = this.#step
+    const [entry, name, value] = [new EntryOfState(key, bytes), nameOfKey(key), valueOf(bytes)]
+    const stored = step.derivation.findStored(entry)
+    if (stored === undefined) {
+      if (partsOf([value]).some(part => isPlainObject(part.value)))
+        this.#unnamedEntries.set(entry.sublevel[0] ?? name, name)
+      return bytes
+    }
+    this.matchedNames.add(stored.name)
+    // A type in which nothing changes has one function for both directions.
+    if (stored.up === stored.down) return bytes
+    const type: ConvertedType = {
+      ...stored,
+      step,
+      subject: `the entry ${show(name)}`,
+      async validate(side, converted) {
+        const asRead: unknown = JSON.parse(JSON.stringify(converted ?? null))
+        const complaint = await stored.findFlaw(side, asRead)
+        if (complaint !== undefined) throw new Error(complaint)
+        return asRead
+      }
+    }
+    try {
+      const converted = await (direction === 'up' ? convertUpAndBack(type, value) : convertValid(type, 'down', value))
+      return Buffer.from(JSON.stringify(converted))
+    } catch (error) {
+      const side = direction === 'up' ? 'old' : 'new'
+      const complaint = await stored.findFlaw(side, value)
+      if (complaint === undefined) throw error
+      const text = `${type.subject} does not have the ${side} type of \`stored.${stored.name}\` in version ${step.version} (${complaint})`
+      throw flawed('converter', text, { actual: show(value) })
+    }
+  }
+}

@@ -1,0 +1,268 @@
+// Derived upgrades and extensions of a small class, with and without mistakes.
+import {
+  change,
+  command,
+  defineClass,
+  defineContract,
+  defineUpgrade,
+  Disallowed,
+  Failed,
+  query,
+  type ArgumentsSchema,
+  type ClassDefinition,
+  type Contract,
+  type ObjectContext
+} from '@instar/simulator-runtime'
+import { type } from 'arktype'
+import * as v from 'valibot'
+import { z } from 'zod'
+import { defineCalls, type CheckUpgradeInit, type FlawKind } from '../../src/index.js'
+
+type Checked = Pick<CheckUpgradeInit, 'versions' | 'specifications'>
+type Fields = Readonly<Record<string, unknown>>
+
+class Notes {
+  constructor(readonly ctx: ObjectContext) {}
+  save(id: string, note: Fields): Promise<void> {
+    return this.ctx.state.sublevel('notes').put(id, note)
+  }
+  remove(id: string): Promise<void> {
+    return this.ctx.state.sublevel('notes').del(id)
+  }
+  async get(id: string): Promise<Fields | null> {
+    return (await this.ctx.state.sublevel<string, Fields>('notes').get(id)) ?? null
+  }
+}
+
+class Merging extends Notes {
+  override async save(id: string, note: Fields): Promise<void> {
+    return super.save(id, { ...(await this.get(id)), ...note })
+  }
+}
+
+class Dating extends Notes {
+  override save(id: string, note: Fields): Promise<void> {
+    return super.save(id, { ...note, savedAt: this.ctx.now() })
+  }
+}
+
+class Locking extends Notes {
+  lock(id: string): Promise<void> {
+    return this.ctx.state.put(id, true)
+  }
+  override async remove(id: string): Promise<void> {
+    if (await this.ctx.state.has(id)) throw new Failed('the note is locked')
+    return super.remove(id)
+  }
+}
+
+/** Keeps every note, and shows the last one. */
+class Appending extends Notes {
+  override async save(id: string, note: Fields): Promise<void> {
+    await super.save(`${id}-${this.ctx.random()}`, (await this.get(id)) ?? note)
+    return super.save(id, note)
+  }
+}
+
+const id = z.enum(['a', 'b'])
+const byId = command(z.tuple([id]), z.void())
+
+function createClass<Methods extends Contract['methods']>(methods: Methods, code = Notes) {
+  return defineClass(defineContract('Notes', methods as never), code as never) as unknown as ClassDefinition<
+    Contract<'Notes', Methods>
+  >
+}
+
+function createMethods<Note extends z.ZodType>(note: Note) {
+  return { save: command(z.tuple([id, note]), z.void()), remove: byId, get: query(z.tuple([id]), note.nullable()) }
+}
+
+const storing = <Note extends z.ZodType>(note: Note, code = Notes) => createClass(createMethods(note), code)
+
+const Plain = z.object({ text: z.string() })
+const Labelled = z.object({ text: z.string(), label: z.string().optional() })
+const Ranked = z.object({ text: z.string(), rank: z.enum(['low', 'high']) })
+const Dated = z.object({ text: z.string(), savedAt: z.number() })
+const Short = z.object({ text: z.string().min(1) })
+const Lines = z.object({ lines: z.array(z.string()) })
+const plain = storing(Plain)
+const fromPlain = { from: plain, stored: { notes: Plain } }
+
+const addRank = { ...fromPlain, to: storing(Ranked), changes: [change(Plain, Ranked, { added: { rank: 'low' } })] }
+const mergeRank = defineUpgrade({
+  ...addRank,
+  past: {
+    save: async ([id, note], ctx) =>
+      ctx.delegate.save(id, { ...note, rank: (await ctx.delegate.get(id))?.rank ?? 'low' })
+  }
+})
+const narrow = (up = (note: z.infer<typeof Plain>) => note) =>
+  defineUpgrade({ ...fromPlain, to: storing(Short), changes: [change(Plain, Short, { up, down: note => note })] })
+
+function createValibotUpgrade(): Checked {
+  const [Old, New] = [v.object({ text: v.string() }), v.object({ body: v.string() })]
+  const version = (note: v.GenericSchema) =>
+    createClass({
+      save: command(v.strictTuple([v.picklist(['a', 'b']), note]), v.void()),
+      get: query(v.strictTuple([v.picklist(['a', 'b'])]), v.nullable(note))
+    })
+  const [from, changes] = [version(Old), [change(Old, New, { renamed: { text: 'body' } })]]
+  return { versions: [from, defineUpgrade({ from, to: version(New), changes, stored: { notes: Old } })] }
+}
+
+function createArktypeExtension(): Checked {
+  const save = command(type(["'a' | 'b'", { text: 'string' }]) as ArgumentsSchema, type('undefined'))
+  const key = type(["'a' | 'b'"]) as ArgumentsSchema
+  const [old, next] = [type({ text: 'string' }), type({ text: 'string', 'savedAt?': 'number' })]
+  return {
+    versions: [
+      createClass({ save, get: query(key, old.or('null')) }),
+      createClass({ save, get: query(key, next.or('null')) }, Dating)
+    ]
+  }
+}
+
+const dated = storing(Dated, Dating)
+const withClear = createClass(
+  { ...createMethods(Plain), clear: command(z.tuple([]), z.void()) },
+  class extends Notes {
+    async clear(): Promise<void> {
+      for (const each of id.options) await this.remove(each)
+    }
+  }
+)
+const clearByHand = (ids: typeof id.options) =>
+  defineUpgrade({
+    ...fromPlain,
+    to: withClear,
+    changes: [],
+    future: {
+      async clear(_, ctx) {
+        for (const each of ids) await ctx.delegate.remove(each)
+      }
+    }
+  })
+
+export const correct: Readonly<Record<string, Checked>> = {
+  'a new field with a past method that merges': { versions: [plain, mergeRank] },
+  'an extension whose class keeps an absent field': { versions: [plain, storing(Labelled, Merging)] },
+  'a new field that the class fills in, and its removal': {
+    versions: [
+      plain,
+      defineUpgrade({ ...fromPlain, to: dated, changes: [change(Plain, Dated, { added: { savedAt: 0 } })] }),
+      defineUpgrade({
+        from: dated,
+        to: storing(Plain),
+        changes: [change(Dated, Plain, { removed: { savedAt: 0 } })],
+        stored: { notes: Dated }
+      })
+    ]
+  },
+  'a new method that changes what old methods do': {
+    versions: [plain, createClass({ ...createMethods(Plain), lock: byId }, Locking)]
+  },
+  'an old command that adds an equal record': { versions: [storing(Plain, Appending), storing(Labelled, Appending)] },
+  'a new method by hand, between two patches': { versions: [plain, plain, clearByHand(id.options), withClear] },
+  'a narrower type, if no caller uses the other values': {
+    versions: [plain, narrow()],
+    specifications: [defineCalls(plain.contract, { assume: { save: ([, { text }]) => text !== '' } })]
+  },
+  'an `up` that declares its loss': {
+    versions: [
+      plain,
+      defineUpgrade({
+        ...fromPlain,
+        to: storing(Short),
+        changes: [
+          change(Plain, Short, { up: ({ text }) => ({ text: text || '?' }), down: note => note, loses: 'empty texts' })
+        ]
+      })
+    ]
+  },
+  'a renamed field with valibot': createValibotUpgrade(),
+  'an extension with arktype, whose old validator passes on the new field': createArktypeExtension()
+}
+
+export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind; readonly message: RegExp }>> = {
+  'an old client that erases a new field': {
+    versions: [plain, defineUpgrade(addRank)],
+    kind: 'erasure',
+    message: /erases the field `rank` .* v1\.save\. Write `past\.save` of version 2 by hand/
+  },
+  'an old client that erases the field of an extension': {
+    versions: [plain, storing(Labelled)],
+    kind: 'erasure',
+    message: /Let save of the class keep the stored `label`/
+  },
+  'a field of an extension that the old class refuses after a rollback': {
+    versions: [storing(Plain.strict()), storing(Labelled.strict(), Merging)],
+    kind: 'type',
+    message: /Before it rolled back, version 2 has written the entry "notes\/.*label/
+  },
+  'an extension that changes an old method': {
+    versions: [
+      plain,
+      storing(
+        Labelled,
+        class extends Merging {
+          override async remove(): Promise<void> {}
+        }
+      )
+    ],
+    kind: 'sequence',
+    message: /^v\d\.get\("."\) does not get the answer/
+  },
+  'a valid old call that the new type refuses': {
+    versions: [plain, narrow()],
+    kind: 'converter',
+    message: /^`up` of version 2 converts the arguments of save to a value that the new type refuses/
+  },
+  'an `up` that refuses not only calls, but also stored entries': {
+    versions: [
+      plain,
+      narrow(note => {
+        if (note.text === '') throw new Disallowed('a note needs a text')
+        return note
+      })
+    ],
+    kind: 'converter',
+    message: /^`up` of version 2 throws for the entry "notes\/.": a note needs a text/
+  },
+  'a `down` that fails for a value that only new clients write': {
+    versions: [
+      plain,
+      defineUpgrade({
+        ...fromPlain,
+        to: storing(Lines),
+        changes: [
+          change(Plain, Lines, {
+            up: ({ text }) => ({ lines: text.split('\n') }),
+            down: ({ lines }) => ({ text: lines.reduce((text, line) => `${text}\n${line}`) })
+          })
+        ],
+        future: { save: 'only upgraded peers store lines' }
+      })
+    ],
+    kind: 'converter',
+    message: /^`down` of version 2 throws for the entry "notes\//
+  },
+  'a future method by hand that does too little': {
+    versions: [plain, clearByHand(['a'])],
+    kind: 'sequence',
+    message: /^v2\.get\("b"\) does not get the answer of the class of version 2/
+  }
+}
+
+/** An upgrade without a mistake, of which the check cannot reach all parts. */
+export const withGaps: Checked = {
+  versions: [
+    plain,
+    defineUpgrade({
+      from: plain,
+      to: withClear,
+      changes: [],
+      stored: { notes: Plain, drafts: Plain },
+      future: { clear: () => Promise.reject(new Disallowed('not yet')) }
+    })
+  ]
+}
