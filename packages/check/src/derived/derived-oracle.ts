@@ -159,6 +159,7 @@ export class DerivedOracle {
       const step = lineage.derived.get(crossed)
       if (step === undefined && !isOnSameState(lineage.versions[crossed - 1])) return
       if (step === undefined) continue
+      if (step.derivation.hasOwnTransform) return
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {

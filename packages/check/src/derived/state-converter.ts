@@ -24,7 +24,7 @@ export class StateConverter {
 
   /** @throws Flawed if an entry cannot be converted, or if an old entry does not survive the round trip */
   async convert(from: Entries, direction: Direction): Promise<Entries> {
-    if (this.#step.isExtension) return from
+    if (this.#step.isExtension || this.#step.derivation.hasOwnTransform) return from
     const last = this.#last.get(direction)
     const to = new Map<ByteKey, Buffer>()
     for (const [key, bytes] of from) {

@@ -50,7 +50,7 @@ export async function rehearseConverters(
       await backward?.convert(object.state.entries(), 'down')
       await forward?.convert(object.state.entries(), 'up')
     }
-    return forward?.convert(object.state.entries(), 'up')
+    return next?.derivation.hasOwnTransform ? undefined : forward?.convert(object.state.entries(), 'up')
   }
 
   try {

@@ -143,8 +143,19 @@ const clearByHand = (ids: typeof id.options) =>
     }
   })
 
+const Renamed = z.object({ body: z.string() })
+const withOwnTransform = defineUpgrade({
+  from: plain,
+  to: storing(Renamed),
+  changes: [change(Plain, Renamed, { renamed: { text: 'body' } })],
+  transform: {
+    entries: ({ key, value }, { newState }) => newState.sublevel('notes').put(key, { body: Plain.parse(value).text })
+  }
+})
+
 export const correct: Readonly<Record<string, Checked>> = {
   'a new field with a past method that merges': { versions: [plain, mergeRank] },
+  "changes beside the author's own transform": { versions: [plain, withOwnTransform] },
   'an extension whose class keeps an absent field': { versions: [plain, storing(Labelled, Merging)] },
   'a new field that the class fills in, and its removal': {
     versions: [

@@ -42,6 +42,8 @@ export interface Derivation {
   /** The methods that both versions have, unless both are written by hand. */
   readonly methods: readonly MethodPair[]
   readonly toOldCall: CallConverter
+  /** Set if the author converts the state, so that there is no `stored`. */
+  readonly hasOwnTransform?: true
   /** The names in `stored`. */
   readonly stored: readonly string[]
   readonly findStored: FindStored
@@ -84,7 +86,7 @@ export function deriveUpgrade(
   if (differences.length > 0) throw new UnexplainedDifferences(differences)
 
   const derived = deriveSimulations(contracts, linker, linked, options)
-  if (options.stored === undefined) return derived
+  if (options.stored === undefined) return { ...derived, derivation: { ...derived.derivation, hasOwnTransform: true } }
   const findStored = createStoredFinder(roots, linker)
   return {
     ...derived,
