@@ -46,10 +46,8 @@ function report(thrown: unknown, argv: readonly string[], io: Io): void {
   const code = isKnown ? thrown.code : 'Internal'
   if (asJson) {
     const detail = thrown instanceof InstarError || thrown instanceof CallError ? thrown.detail : {}
-    createOutput(io, { json: true }).result(
-      { error: { code, message: splitListing(thrown).join('\n'), detail } },
-      () => ''
-    )
+    const message = 'isListing' in detail ? (thrown as Error).message : messageOf(thrown)
+    createOutput(io, { json: true }).result({ error: { code, message, detail } }, () => '')
     return
   }
   if (thrown instanceof InstarError && 'questions' in thrown) io.err(questionsText(thrown as OpenQuestions, argv))

@@ -91,6 +91,7 @@ const fromPlain = { from: plain, stored: { notes: Plain } }
 const addRank = { ...fromPlain, to: storing(Ranked), changes: [change(Plain, Ranked, { added: { rank: 'low' } })] }
 const mergeRank = defineUpgrade({
   ...addRank,
+  changes: addRank.changes,
   past: {
     save: async ([id, note], ctx) =>
       ctx.delegate.save(id, { ...note, rank: (await ctx.delegate.get(id))?.rank ?? 'low' })

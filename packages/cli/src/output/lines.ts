@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { styleText } from 'node:util'
-import { InstarError, messageOf, toOneLine } from '@instar/core'
+import { InstarError, toOneLine } from '@instar/core'
 
 /**
  * Human-readable output, with one string per line. Line breaks inside a string print as spaces, so that untrusted text cannot forge lines.
@@ -47,6 +47,6 @@ export function toTerminalText(lines: Lines): string {
 }
 
 /** Splits the message of an error that lists the differences of the author's contracts. Any other message stays one line. */
-export function splitListing(thrown: unknown, message = messageOf(thrown)): string[] {
+export function splitListing(thrown: unknown, message: string): string[] {
   return thrown instanceof InstarError && thrown.detail['isListing'] === true ? thrown.message.split('\n') : [message]
 }

@@ -12,7 +12,7 @@ import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import type { SimulationDefinition } from '../definition/simulation.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
-import { deriveExtension } from '../derive/derive.js'
+import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
 import { validate } from './validate.js'
 

@@ -1,5 +1,10 @@
 import type { Contract } from '../contract/contract.js'
-import { compareContractTypes, deriveExtension, describeContract, type Derivation } from '../derive/derive.js'
+import {
+  compareContractTypes,
+  deriveExtension,
+  describeContract,
+  type Derivation
+} from '../definition/derive/derive.js'
 import type { FacadeCode } from './facade.js'
 
 /** The results of {@link findInheritance}, by the code's own contract and the named one. A comparison is too slow for each call. */

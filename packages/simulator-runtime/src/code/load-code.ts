@@ -4,7 +4,7 @@ import type { Transform, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
-import type { CallConverter } from '../derive/methods.js'
+import type { CallConverter } from '../definition/derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
   mappingOf,

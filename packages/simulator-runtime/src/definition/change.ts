@@ -13,7 +13,9 @@ export interface Change {
   readonly added?: Readonly<Record<string, unknown>>
   readonly removed?: Readonly<Record<string, unknown>>
   readonly loses?: string
+  /** Converts an old value to the new type. */
   readonly up?: (value: unknown, convert: Convert) => unknown
+  /** Converts a new value to the old type. */
   readonly down?: (value: unknown, convert: Convert) => unknown
 }
 
@@ -27,7 +29,9 @@ export interface Convert {
 
 /** Converts a whole value. Both functions must be pure and synchronous. In a call, they may throw `Disallowed`. */
 export interface ValueChange<Old, New> {
+  /** Converts an old value to the new type. */
   readonly up: (value: Old, convert: Convert) => New
+  /** Converts a new value to the old type. */
   readonly down: (value: New, convert: Convert) => Old
   /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
   readonly loses?: string
@@ -44,7 +48,9 @@ export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed
   readonly added?: { readonly [Key in Added]: New[Key] }
   /** The value that old callers see for each field that the new type drops. */
   readonly removed?: { readonly [Key in Removed]: Old[Key] }
+  /** Converts an old value to the new type. */
   readonly up?: (value: Old, convert: Convert) => NoInfer<Computed<Old, New, Renamed[keyof Renamed] | Added>>
+  /** Converts a new value to the old type. */
   readonly down?: (value: New, convert: Convert) => NoInfer<Computed<New, Old, keyof Renamed | Removed>>
   /** Says what `up` loses on purpose. Without it, a peer refuses the upgrade if `down` cannot restore a converted entry. */
   readonly loses?: string
@@ -81,7 +87,8 @@ type HasFields<Type extends StandardSchemaV1, T = Value<Type>, Whole = T> = keyo
 export function change<
   Old extends StandardSchemaV1,
   New extends StandardSchemaV1,
-  const Renamed extends { readonly [Key in keyof Value<Old>]?: keyof Value<New> } = Record<never, never>,
+  // oxlint-disable-next-line typescript/no-empty-object-type -- nothing is renamed
+  const Renamed extends { readonly [Key in keyof Value<Old>]?: keyof Value<New> } = {},
   Added extends keyof Value<New> = never,
   Removed extends keyof Value<Old> = never
 >(

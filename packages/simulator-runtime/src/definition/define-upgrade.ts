@@ -1,6 +1,6 @@
 import { defined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
-import { deriveUpgrade, type Derivation, type DeriveOptions } from '../derive/derive.js'
+import { deriveUpgrade, type Derivation, type DeriveOptions } from './derive/derive.js'
 import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'

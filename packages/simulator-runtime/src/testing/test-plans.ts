@@ -13,7 +13,7 @@ import {
 import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
-import { compareContractTypes, describeContract } from '../derive/derive.js'
+import { compareContractTypes, describeContract } from '../definition/derive/derive.js'
 
 /**
  * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an

@@ -1,6 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { z } from 'zod'
-import { deriveUpgrade, type DeriveOptions } from '../../src/derive/derive.js'
+import { deriveUpgrade, type DeriveOptions } from '../../src/definition/derive/derive.js'
 import { defineContract, query, type Change, type Contract, type Method } from '../../src/index.js'
 
 export function contract(methods: Record<string, Method>): Contract {

@@ -9,7 +9,7 @@ import {
   describeContract,
   type ContractTypes,
   type DeriveOptions
-} from '../../src/derive/derive.js'
+} from '../../src/definition/derive/derive.js'
 import { change, command, get, json, post, query, type ArgumentsSchema, type Contract } from '../../src/index.js'
 import { contract, derive, returning } from './builders.js'
 

@@ -6,11 +6,11 @@
 // 4. `converters.ts` compiles the links to functions.
 // 5. `methods.ts` makes two direct simulation objects of them, and `stored.ts` a transform by entries and its reverse.
 
-import type { Contract } from '../contract/contract.js'
-import type { Change, StoredTypes } from '../definition/change.js'
-import type { EntriesTransform } from '../definition/entries.js'
-import type { ReverseDefinition } from '../definition/reverse.js'
-import type { SimulationDefinition } from '../definition/simulation.js'
+import type { Contract } from '../../contract/contract.js'
+import type { Change, StoredTypes } from '../change.js'
+import type { EntriesTransform } from '../entries.js'
+import type { ReverseDefinition } from '../reverse.js'
+import type { SimulationDefinition } from '../simulation.js'
 import { Converters } from './converters.js'
 import { compareRoots, UnexplainedDifferences, type Comparison } from './differences.js'
 import { Linker, listLinks, type Link, type Pair } from './link.js'

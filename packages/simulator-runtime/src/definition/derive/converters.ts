@@ -1,7 +1,7 @@
 // Compiles links to functions that convert values. A part in which nothing changes is passed on as it is, so it costs nothing.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { Convert } from '../definition/change.js'
+import type { Convert } from '../change.js'
 import { findObjects, isSameType, listLinks, type Link, type Linker, type Pair, type Part } from './link.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listOptions, type ShapeOf } from './shapes/shape.js'

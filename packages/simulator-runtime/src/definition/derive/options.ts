@@ -1,7 +1,7 @@
 // Validates what the author gives to a derived upgrade. The compiler finds most of these mistakes, but the build does not run it.
 
-import type { Contract } from '../contract/contract.js'
-import type { Change, StoredTypes } from '../definition/change.js'
+import type { Contract } from '../../contract/contract.js'
+import type { Change, StoredTypes } from '../change.js'
 import { findInUnion, findObjects, isSameType, type Pair, type TypeChange } from './link.js'
 import type { MethodOptions } from './methods.js'
 import { inspectValidator, type ContractShape } from './shapes/inspect.js'

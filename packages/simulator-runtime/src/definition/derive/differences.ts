@@ -1,6 +1,6 @@
 // Finds the differences that no change explains, and writes a stub of the missing change for each.
 
-import type { Convert } from '../definition/change.js'
+import type { Convert } from '../change.js'
 import type { Direction } from './converters.js'
 import {
   findInUnion,

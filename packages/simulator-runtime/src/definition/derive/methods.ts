@@ -1,11 +1,11 @@
 // Pairs the methods of two contracts, and derives the direct simulation objects from their converters.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { Contract } from '../contract/contract.js'
-import { Disallowed } from '../definition/call-refusal.js'
-import type { Convert, MethodsByHand } from '../definition/change.js'
-import type { SimulationContext } from '../definition/context.js'
-import type { SimulationDefinition } from '../definition/simulation.js'
+import type { Contract } from '../../contract/contract.js'
+import { Disallowed } from '../call-refusal.js'
+import type { Convert, MethodsByHand } from '../change.js'
+import type { SimulationContext } from '../context.js'
+import type { SimulationDefinition } from '../simulation.js'
 import { unchanged, type Conversion } from './converters.js'
 import { compareRoots, type Comparison, type Difference, type Root } from './differences.js'
 import { findNewName, type Link, type Linker, type Pair } from './link.js'

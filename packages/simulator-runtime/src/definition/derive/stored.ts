@@ -1,10 +1,10 @@
 // Derives the transform by entries and its reverse from the stored types.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { StoredTypes } from '../definition/change.js'
-import type { EntriesTransform } from '../definition/entries.js'
-import type { ReverseEntries } from '../definition/reverse.js'
-import type { MappedEntry, MappingWrites } from '../definition/twin.js'
+import type { StoredTypes } from '../change.js'
+import type { EntriesTransform } from '../entries.js'
+import type { ReverseEntries } from '../reverse.js'
+import type { MappedEntry, MappingWrites } from '../twin.js'
 import { Converters, unchanged, type Conversion } from './converters.js'
 import type { Root } from './differences.js'
 import { findInUnion, findObjects, isOfType, listLinks, type Link, type Linker } from './link.js'
@@ -119,7 +119,7 @@ export function deriveTransform(findStored: FindStored): EntriesTransform {
           throw new TypeError(
             `\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`
           )
-        return await putEntry(newState, entry, converted)
+        await putEntry(newState, entry, converted)
       } catch (cause) {
         const flaw = await findOldFlaw(type, entry)
         const why =

@@ -3,7 +3,7 @@
 // A change applies only where the old side has its `from` and the new side has its `to`. Both are found by identity, so a change never
 // reaches another type of equal shape.
 
-import type { Change } from '../definition/change.js'
+import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
   conditionInCode,
