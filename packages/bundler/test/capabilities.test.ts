@@ -8,15 +8,23 @@ import type { ModuleFacts } from '../src/module-facts.js'
 
 const twin = { past: 'twin' } as ModuleFacts
 
-async function findUses(source: string, facts: Partial<ModuleFacts> = {}, installed = '') {
+async function inspect(source: string, facts: Partial<ModuleFacts> = {}, installed = '') {
   const folder = await mkdtemp(join(tmpdir(), 'instar-capabilities-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   await mkdir(join(folder, 'node_modules'))
   await writeFile(join(folder, 'node_modules/installed.js'), installed)
   await writeFile(join(folder, 'own.ts'), source)
   const { files, entry } = await buildBundle({ entry: join(folder, 'own.ts') })
-  return withCapabilities(facts as ModuleFacts, new TextDecoder().decode(files.get(entry))).uses
+  return withCapabilities({ contract, ...facts } as ModuleFacts, new TextDecoder().decode(files.get(entry)))
 }
+
+const contract = { name: 'Notes', methods: ['put', 'clear'].map(name => ({ name, kind: 'command' as const })) }
+const findUses = async (...given: Parameters<typeof inspect>) => (await inspect(...given)).uses
+
+it('a class names the methods that it may queue', async () => {
+  expect((await inspect('export default ctx => ctx.after(ctx.id).put(1)')).queued).toEqual(['put'])
+  expect((await inspect('export default ctx => ctx.state.put(1)')).queued).toBeUndefined()
+})
 
 it.each([
   ['ctx => ctx.randomUUID()', ['randomBytes']],
