@@ -43,6 +43,8 @@ export const defaultLimits = {
   outboxBytesMax: 64 * 1024 * 1024,
   /** How long the host tries to deliver a call before the call becomes a dead letter. */
   outboxAgeMsMax: 24 * 3_600_000,
+  /** How long a call of a rolled-back version may hold up newer calls, if its receiver does not serve it. */
+  outboxUndoneMsMax: 120_000,
   /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   outboxAttemptsMin: 5,
   /** The timeout for one attempt to deliver an outbox call. */

@@ -204,12 +204,15 @@ export class Delivery {
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
-    const { isUndone, isAlmostFull, now } = this.#init
+    const { isUndone, isAlmostFull, now, limits } = this.#init
     const isInTheWay =
       isUndone(waiting.send.version) &&
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
     if (isHeldByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = verdictOf(error, waiting.maybeRan)
+    // After a halt, the receiver never gets the undone version. The dead-letter queue keeps the call in case it does.
+    const isUnserved = waiting.lastError === 'NotYet' || waiting.lastError === 'Disallowed'
+    if (isInTheWay && isUnserved && now() - waiting.send.at > limits.outboxUndoneMsMax) verdict = 'refused'
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
     if (verdict === 'park' && !this.#mayPark) verdict = 'refused'
     switch (verdict) {
