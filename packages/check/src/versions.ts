@@ -3,6 +3,7 @@ import {
   compareContractTypes,
   deriveExtension,
   describeContract,
+  UnexplainedDifferences,
   type DerivedSimulations
 } from '@instar/simulator-runtime/derive'
 import {
@@ -70,6 +71,7 @@ export function lineageOf(
       throw new TypeError(
         `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
       )
+    if (i > 0 && definition.instar === 'class') assertNoChangedTypes(contractOf({ versions }, i), contract)
     if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: exampleConfigOf(versions) })
   }
   const specifications = new Map<number, Specification>()
@@ -96,6 +98,13 @@ export function lineageOf(
   const calls = new Map<number, CallsSpecification>()
   for (const each of given) if (each?.instar === 'calls') calls.set(findRevision(classes, each.contract), each)
   return { versions, revisions, classes, network, calls, specifications, derived, unspecified }
+}
+
+/** A release would refuse this plain class, so the check prints the same list. `gapOf` reports other methods. */
+function assertNoChangedTypes(old: Contract, next: Contract): void {
+  const { differences } = compareContractTypes(describeContract(old), describeContract(next))
+  if (areSameContracts(old, next) && differences.some(each => !each.isUncertain))
+    throw new UnexplainedDifferences(differences)
 }
 
 function toDerivedStep(versions: Versions, version: number): DerivedStep | undefined {

@@ -149,7 +149,7 @@ function exactBackWords(adds: string | undefined, names: VersionNames): string {
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: the state keeps the effects of all acknowledged calls of both versions',
   transform:
-    "by the author's reverse transform, and callers wait as long as that takes; the trial's data is SET ASIDE for the operator, and the service LOSES:",
+    'by the reverse transform, and callers wait as long as that takes; data that it may drop is SET ASIDE for the operator, and the service LOSES:',
   copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator; calls that the trial has made to other peers are NOT undone',
   none: 'NONE: a peer that has upgraded stays on the new version'
 }

@@ -1,6 +1,7 @@
 import { defined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import { deriveUpgrade, type Derivation, type DeriveOptions } from './derive/derive.js'
+import { assertNamesMatch } from './derive/stored.js'
 import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'
@@ -194,10 +195,19 @@ export function defineUpgrade<
     ...ends,
     ...(init.changes === undefined
       ? defined({ future: init.future && simulation(init.future), past: init.past && simulation(init.past) })
-      : deriveUpgrade({ old: from, new: to.contract }, init as DeriveOptions)),
+      : deriveCode(from, init)),
     ...transformOf(init.transform),
     ...defined({ reverse: init.reverse && reverseOf(init.reverse, initializeOf(init.from)) })
   }
+}
+
+function deriveCode<From extends Contract, To extends Contract>(from: From, init: DerivedUpgradeInit<From, To>) {
+  const code = deriveUpgrade({ old: from, new: init.to.contract }, init as DeriveOptions)
+  const verify: Verify = async states => {
+    await assertNamesMatch(code.derivation.stored, code.derivation.findStored, states.oldState)
+    await init.verify?.(states)
+  }
+  return init.stored === undefined ? code : { ...code, verify }
 }
 
 type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'

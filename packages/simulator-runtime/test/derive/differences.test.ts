@@ -157,7 +157,13 @@ describe('a derived upgrade', () => {
     ],
     ['`past` must have the form', { past: Object as never }],
     ['`stored.issues` must be the old validator', { stored: { issues: undefined as never } }],
-    ['built from the fields of change 2', { changes: [issue, name], stored: { users: Person.extend({ hash: text }) } }],
+    [
+      'resembles the old type of change 2',
+      { changes: [issue, name], stored: { users: Person.extend({ hash: text }) } }
+    ],
+    ['resembles the old type of change 1', { changes: [issue, name], stored: { issues: New } }],
+    ['resembles the old type of change 1', { changes: [issue, name], stored: { issues: Old.partial() } }],
+    ['change 1 adds author, which its old type has too', { changes: [{ ...issue, added: { author: {} } }] }],
     ['stored.ranks can now be null', { changes: [issue, name], stored: { ranks: [text, text.nullable()] } }]
   ])('is refused: %s', (message, options) => {
     expect(() => derive(tracker(Old), tracker(New), options)).toThrow(message)
@@ -169,6 +175,17 @@ describe('a derived upgrade', () => {
     const [old, next] = [z.object({ price: Dollars, tip: Dollars }), z.object({ price: Cents, tip: z.number() })]
     expect(() => derive(returning(old), returning(next), { changes })).toThrow(
       'get().tip has the old type of change 1 in only one version'
+    )
+  })
+
+  it('is refused if a type extends one whose change no validator would miss', () => {
+    const [Dollars, Cents] = [z.object({ price: z.number() }), z.object({ price: z.number() })]
+    const changes = [
+      change(Dollars, Cents, { up: x => ({ price: x.price * 100 }), down: x => ({ price: x.price / 100 }) })
+    ]
+    const offers = (price: typeof Dollars) => returning(z.tuple([price, price.extend({ name: text })]))
+    expect(() => derive(offers(Dollars), offers(Cents), { changes })).toThrow(
+      'get()[1] is built from the types of change 1'
     )
   })
 

@@ -134,6 +134,16 @@ describe('derived simulation objects', () => {
     await object.call(2, method, args)
   })
 
+  it('refuse a new call for which `down` invents a value', async () => {
+    const Untitled = OldIssue.partial({ title: true })
+    const untitled = defineContract('Issues', { ...first.methods, save: command(z.tuple([text, Untitled]), z.void()) })
+    const changes = [change(OldIssue, Untitled, { up: () => ({}), down: ({ title = '?' }) => ({ title }) })]
+    const { object } = await start(
+      defineUpgrade({ from: first, to: defineClass(untitled, Issues), changes, stored: {} })
+    )
+    await expect(object.at(2, untitled).save('1', { state: 'open' })).rejects.toThrow('arguments[1].title')
+  })
+
   it("run a validator's transform once", async () => {
     const { v2 } = await start()
     expect([await v2.echo({ n: 1 }), await v2.echo({ n: 2, note: ' a ' })]).toEqual([
@@ -168,10 +178,10 @@ describe('derived simulation objects', () => {
   })
 })
 
-it('converts the timers and queued calls of the new version in a rollback', async () => {
+it('converts the timers and queued calls in a rollback, and gives up a call that blocks the others', async () => {
   class Spreading extends Issues {
     override async purge() {
-      for (const rank of [0, 7]) {
+      for (const rank of [7, 0]) {
         this.ctx.after('ben', second).save(`${rank}`, { ...next, rank })
         this.ctx.setTimer(`${rank}`, second, { afterMs: 30_000 }).save(`${rank}`, { ...next, rank })
       }
@@ -185,11 +195,11 @@ it('converts the timers and queued calls of the new version in a rollback', asyn
   onTestFinished(() => network.close().then(() => rm(directory, { recursive: true })))
   await network.change('ada', object => object.upgrade())
   await network.at('ada', 2, second).purge()
-  await network.change('ada', object => object.rollBack(1, 'transform'))
-  await network.run(60_000)
+  await network.change('ada', object => object.rollBack(1, 'transform').then(() => object.withdraw(2)))
+  await network.run(180_000)
   for (const name of ['ada', 'ben'])
     expect(await network.at(name, 1, first).dump()).toEqual({ '!issues!0': JSON.stringify(old) })
-  expect(network.queuedCalls).toBe(1)
+  expect(network.deadLetters('ada')).toMatchObject([{ method: 'save', version: 2, mayHaveRun: false }])
 })
 
 describe('a derived transform', () => {
@@ -227,11 +237,32 @@ describe('a derived transform', () => {
     ['it does not have the type of `stored.issues` (title: Invalid input', issue, { state: 'open' }],
     ['`up` gives an invalid value (state: Invalid option', { ...issue, up: () => ({ state: 'new' }) }, old],
     ['`down` gives an invalid value (title: Invalid input', { ...issue, down: () => ({ title: 1 }) }, old],
-    ['`down` does not restore value.state', forgetful, old]
+    ['`down` does not restore value.state', forgetful, old],
+    [
+      '`down` does not restore value.state',
+      { ...forgetful, renamed: {}, added: { rank: 0, summary: '' }, removed: { title: '' } },
+      old
+    ],
+    ['`down` does not restore value.summary', issue, { ...old, summary: 'undeclared' }]
   ])('fails its rehearsal if %s', async (cause, mistake, value) => {
     const { object } = await start(defineUpgrade({ ...parts, changes: [mistake] }), storing({ '!issues!1': value }))
     const { rehearsal } = await object.rehearse(2)
     await expect(rehearsal.run()).rejects.toThrow(`the entry "issues/1" cannot be converted: ${cause}`)
+  })
+
+  it('fails its rehearsal if a name is misspelt', async () => {
+    const { object } = await start(
+      defineUpgrade({ ...parts, stored: { issue: OldIssue } }),
+      storing({ '!issues!1': old })
+    )
+    const { rehearsal } = await object.rehearse(2)
+    await expect(rehearsal.run()).rejects.toThrow('`stored.issue` matches no entry, but "issues/1" has its type')
+  })
+
+  it('keeps a stored value that only the new type declares', async () => {
+    const { object, v2 } = await start(undefined, storing({ '!issues!1': { ...old, rank: 7 } }))
+    await object.upgrade()
+    expect(await v2.find('1')).toEqual({ ...next, rank: 7 })
   })
 
   it('may lose what its author declares', async () => {

@@ -96,7 +96,7 @@ export class Converters {
       const computed = (compute?.(value) ?? {}) as Fields
       const result = copyUndeclared(value)
       for (const { key, source, convert, fallback } of fields) {
-        const given = source === undefined ? undefined : value[source]
+        const given = source === undefined ? undefined : ownField(value, source)
         let field: unknown
         if (Object.hasOwn(computed, key) && computed[key] !== given) field = computed[key]
         else if (source !== undefined) field = convert(given)

@@ -35,7 +35,7 @@ import {
   type FindStored
 } from './stored.js'
 
-export { differenceLines, type Comparison, type Difference } from './differences.js'
+export { differenceLines, UnexplainedDifferences, type Comparison, type Difference } from './differences.js'
 
 /** How the code of an upgrade was derived. The build and the check read it. */
 export interface Derivation {

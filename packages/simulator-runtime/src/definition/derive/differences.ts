@@ -12,7 +12,7 @@ import {
   type Pair,
   type TypeChange
 } from './link.js'
-import { isNullish, listOptions, shapeWords } from './shapes/shape.js'
+import { isNullish, listOptions, shapeWords, sharesFields } from './shapes/shape.js'
 import { hasFields, sampleValue, type Fields } from './values.js'
 
 /** A difference between two contracts that needs the author's code. */
@@ -136,6 +136,9 @@ function collectFindings({ link: root, name, role }: Root, invisible: readonly T
 /** A copy of the new type would leave such values unconverted, and no validator would notice. */
 function noteHalfChanges(link: Link, invisible: readonly TypeChange[]): Note[] {
   if (link.change !== undefined || link.parts.some(each => each.role === 'option' && each.link.change)) return []
+  const base = invisible.find(each => sharesFields(link.old, each.old) && sharesFields(link.new, each.new))
+  if (base !== undefined && link.old !== link.new)
+    return [{ kind: 'mismatch', what: `is built from the types of ${base.name}, and needs a change of its own` }]
   return invisible.flatMap(change =>
     (['old', 'new'] as const)
       .filter(side => !findInUnion(link.old, change[side]) !== !findInUnion(link.new, change[side]))
@@ -176,7 +179,7 @@ function writeStub(findings: readonly Finding[]): string {
   const keys = (side: 'old' | 'new') => [...new Set(findings.flatMap(each => each.owner.field?.[side] ?? []))]
   const [olds, news] = [keys('old'), keys('new')]
   const values = (names: string[]): string => `{ ${names.map(each => `${each}: …`).join(', ')} }`
-  const renamed = findRenamed(link, olds, news)
+  const renamed = findings.every(each => each.note.field) ? findRenamed(link, olds, news) : undefined
   if (renamed !== undefined) return `${start}{ renamed: { ${olds.join()}: '${renamed}' } })`
   if (olds.length === 0) return `${start}{ added: ${values(news)} })`
   if (news.length === 0) return `${start}{ removed: ${values(olds)} })`

@@ -145,12 +145,16 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: Pair<Inpu
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
+  // A new caller must not get values that `down` has invented. An old caller does get those of `up`, as the old entries have.
+  const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
+    findLostItem(args, returned) ?? (role === 'future' ? findLostItem(returned, args) : undefined)
+
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments
-    if (findLostItem(args, returned) === undefined) return
+    if (findDifference(args, returned) === undefined) return
     // The missing part may be a default, which the validator fills in again.
     return andThen(own.validate(returned), valid => {
-      const lost = findLostItem(args, valid.issues ? returned : (valid.value as Arguments))
+      const lost = findDifference(args, valid.issues ? returned : (valid.value as Arguments))
       if (lost !== undefined) throw new Disallowed(`${refusalStart(role)} cannot keep the value of arguments${lost}`)
     })
   }

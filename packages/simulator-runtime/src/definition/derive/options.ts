@@ -71,6 +71,9 @@ function assertConverter(change: TypeChange): void {
   if (objects === undefined) return
   assertNames(name, [...Object.keys(renamed), ...Object.keys(removed)], objects.old.fields, 'field of its old type')
   assertNames(name, [...Object.values(renamed), ...Object.keys(added)], objects.new.fields, 'field of its new type')
+  const kept = Object.keys(added).find(key => key in objects.old.fields && !(key in { ...renamed, ...removed }))
+  if (kept !== undefined)
+    throw new TypeError(`${name} adds ${kept}, which its old type has too: convert it with \`up\` and \`down\``)
   for (const [defaults, { fields }] of [
     [added, objects.new],
     [removed, objects.old]

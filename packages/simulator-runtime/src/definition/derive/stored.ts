@@ -4,25 +4,26 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { StoredTypes } from '../change.js'
 import type { EntriesTransform } from '../entries.js'
 import type { ReverseEntries } from '../reverse.js'
+import type { ReadOnlyStateView } from '../state-view.js'
 import type { MappedEntry, MappingWrites } from '../twin.js'
 import { Converters, unchanged, type Conversion } from './converters.js'
 import type { Root } from './differences.js'
 import { findInUnion, findObjects, isOfType, listLinks, type Link, type Linker } from './link.js'
 import { inspectValidator } from './shapes/inspect.js'
-import { listShapes, mapNested, type Shape } from './shapes/shape.js'
-import { findFlaw, findLoss } from './values.js'
+import { listShapes, mapNested, sharesFields, type Shape } from './shapes/shape.js'
+import { findFlaw, findLoss, hasFields, type Fields } from './values.js'
 
 /** The converters of the entries below one name of `stored`. */
 interface StoredType extends Conversion {
   readonly name: string
-  /** Whether a change within the type has `removed` or `loses`. */
-  readonly losesOnPurpose: boolean
+  /** Returns the path of a part of an old value that `up` and `down` have changed, unless the author declares that loss. */
+  findLoss(original: unknown, restored: unknown): string | undefined
   /** Validates a value with the old or the new type, and returns the first complaint. */
   findFlaw(side: 'old' | 'new', value: unknown): Promise<string | undefined>
 }
 
 /** Returns the type of an entry, or `undefined` if `stored` does not name the entry. */
-export type FindStored = (entry: MappedEntry) => StoredType | undefined
+export type FindStored = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
 
 /**
  * Links each stored type to its new type.
@@ -60,8 +61,8 @@ function inferNewShape(root: Shape, linker: Linker, known: readonly Link[], refu
     if (others.length > 0) refuse('one old type in it has become several new ones')
     if (successor !== undefined) return successor
     if (shape.kind === 'opaque') refuse(`it cannot be inspected (${shape.reason})`)
-    const base = changes.find(each => sharesFields(shape, linker.link(each.old, each.new)))
-    if (base !== undefined) refuse(`a type in it is built from the fields of ${base.name}`)
+    const base = changes.find(each => resembles(shape, linker.link(each.old, each.new)))
+    if (base !== undefined) refuse(`a type in it resembles the old type of ${base.name}, but is another validator`)
     const copy = {} as Shape
     inferred.set(shape, copy)
     Object.assign(copy, mapNested(shape, infer))
@@ -76,15 +77,12 @@ function inferNewShape(root: Shape, linker: Linker, known: readonly Link[], refu
   return listShapes(root).some(isChanged) ? refuse('arktype makes one type of all types with the same shape') : root
 }
 
-/** Whether a shape looks like the result of `extend`, `pick` or `omit` on a changed type. */
-function sharesFields(shape: Shape, link: Link): boolean {
-  const base = findObjects(link)?.old
-  if (base === undefined || shape.kind !== 'object') return false
-  const [own, inherited] = [Object.keys(shape.fields), Object.keys(base.fields)]
-  const shared = own.filter(key => shape.fields[key] === base.fields[key])
-  return (
-    own.length !== inherited.length && shared.length > 0 && shared.length === Math.min(own.length, inherited.length)
-  )
+/** Whether an object may be a copy or a variant of a changed type, which the author expects to change too. */
+function resembles(shape: Shape, link: Link): boolean {
+  const objects = findObjects(link)
+  if (objects === undefined || shape.kind !== 'object') return false
+  const isGone = (key: string): boolean => key in objects.old.fields && !(key in objects.new.fields)
+  return Object.keys(shape.fields).some(isGone) || sharesFields(shape, objects.old) || sharesFields(shape, objects.new)
 }
 
 /** Compiles the stored types. */
@@ -96,13 +94,72 @@ export function createStoredFinder(roots: readonly Root[], linker: Linker): Find
       name,
       pattern: new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`),
       ...converters.compile(link),
-      losesOnPurpose: listLinks(link).some(({ change }) => (change?.removed ?? change?.loses) !== undefined),
+      findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss([link], original, restored),
       findFlaw: async (side: 'old' | 'new', value: unknown) => findFlaw(link[side], value)
     }))
   return entry => {
     const path = entryPath(entry)
     return types.find(each => each.pattern.test(path))
   }
+}
+
+/** @param outer the links that can apply to the value. A union has several */
+function findUndeclaredLoss(outer: readonly Link[], original: unknown, restored: unknown): string | undefined {
+  const links = [...outer]
+  for (const { parts } of links)
+    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
+  const lost = findLoss(original, restored)
+  if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
+  if (lost === '') return lost
+  // The old class may already store a field that only the new type declares. `up` keeps its value.
+  const declared = links.flatMap(({ change, notes }) => [
+    ...Object.keys({ ...change?.removed, ...change?.added }),
+    ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
+  ])
+  const parts = links.flatMap(each => each.parts)
+  for (const [key, value] of Object.entries(original as Fields)) {
+    if (declared.includes(key)) continue
+    const step = hasFields(original) ? `.${key}` : `[${key}]`
+    const nested = parts.flatMap(each => (each.step === step || each.role === 'rest' ? each.link : []))
+    const below = findUndeclaredLoss(nested, value, (restored as Fields)[key])
+    if (below !== undefined) return step + below
+  }
+  return undefined
+}
+
+/**
+ * Finds a misspelt name in a real state: it matches no entry, while an entry with a similar name has its type.
+ *
+ * @throws TypeError, so that the rehearsal stops the upgrade
+ */
+export async function assertNamesMatch(
+  names: readonly string[],
+  findStored: FindStored,
+  state: ReadOnlyStateView
+): Promise<void> {
+  const unmatched = new Set(names)
+  const suspects = new Map<string, string>()
+  for await (const [key, text] of state.iterator<string, string>({ valueEncoding: 'utf8' })) {
+    if (unmatched.size === 0) return
+    const path = key.replace(/!([^!]+)!/gy, '$1/')
+    const matched = findStored({ sublevel: [], key: path })
+    if (matched !== undefined) unmatched.delete(matched.name)
+    for (const name of matched === undefined ? unmatched : []) {
+      if (
+        suspects.has(name) ||
+        name.slice(0, 3).toLowerCase() !== path.slice(0, Math.min(3, name.length)).toLowerCase()
+      )
+        continue
+      const type = findStored({ sublevel: [], key: name }) as StoredType
+      const value = attempt((): unknown => JSON.parse(text))
+      if (type.up !== unchanged && (await type.findFlaw('old', value)) === undefined) suspects.set(name, path)
+    }
+  }
+  for (const [name, path] of suspects)
+    if (unmatched.has(name))
+      throw new TypeError(
+        `\`stored.${name}\` matches no entry, but ${JSON.stringify(path)} has its type: correct the name, or name that entry too`
+      )
 }
 
 /** Returns the transform. It throws if an entry cannot be converted and converted back, so that the rehearsal stops the upgrade. */
@@ -114,8 +171,8 @@ export function deriveTransform(findStored: FindStored): EntriesTransform {
       if (type === undefined || type.up === unchanged) return putEntry(newState, entry)
       try {
         const converted = await convertValid(type, 'up', entry.value)
-        const lost = findLoss(entry.value, JSON.parse(await convertValid(type, 'down', JSON.parse(converted))))
-        if (lost !== undefined && !type.losesOnPurpose)
+        const lost = type.findLoss(entry.value, JSON.parse(await convertValid(type, 'down', JSON.parse(converted))))
+        if (lost !== undefined)
           throw new TypeError(
             `\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`
           )
@@ -191,7 +248,7 @@ function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Prom
   return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })
 }
 
-function entryPath({ sublevel, key }: MappedEntry): string {
+function entryPath({ sublevel, key }: Pick<MappedEntry, 'sublevel' | 'key'>): string {
   return [...sublevel, key].join('/')
 }
 

@@ -166,6 +166,13 @@ export function isNullish(shape: Shape): boolean {
   return shape.kind === 'literal' && (shape.name === 'null' || shape.name === 'undefined')
 }
 
+/** Whether one object has all the field validators of the other, as after `extend`, `pick` or `omit`. */
+export function sharesFields(a: Shape, b: Shape): boolean {
+  if (a.kind !== 'object' || b.kind !== 'object') return false
+  const shared = Object.keys(a.fields).filter(key => a.fields[key] === b.fields[key])
+  return shared.length > 0 && [a, b].some(each => Object.keys(each.fields).length === shared.length)
+}
+
 /** Describes a shape in a few words, for messages. */
 export function shapeWords(shape: Shape): string {
   switch (shape.kind) {
