@@ -220,9 +220,10 @@ const leavesOf = (parent: Node, path = ''): Array<{ path: string; options: Node[
 const commands = leavesOf(program)
 const commandOf = (line: string) => commands.find(({ path }) => `${line} `.startsWith(path))!
 
-test("the table has a row for every command but those that need a program or change the machine's users", () => {
+test("the table has a row for every command but those that need a program or a commit, or change the machine's users", () => {
   const missing = commands.filter(each => !rows.some(({ line }) => commandOf(line) === each)).map(each => each.path)
   expect(missing.filter(path => !/^service (grant|mount|volume|endpoint) /.test(path))).toEqual([
+    'peer retire ',
     'exec ',
     'service shift-ids '
   ])

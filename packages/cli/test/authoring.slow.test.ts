@@ -452,8 +452,9 @@ describe('patching a class', () => {
     expect(signed).toMatchObject({ code: 0, out: expect.stringContaining('the contract is the same') as string })
   })
 
-  it('builds a class with a wider argument as an extension', async () => {
-    const { out } = await patch('./wider.ts', '-o', 'wider', '--json')
+  it('builds a class with a wider argument as an extension, once the author accepts the end of the twin', async () => {
+    expect(await patch('./wider.ts')).toMatchObject({ code: 2, err: expect.stringContaining('--ends 1') as string })
+    const { out } = await patch('./wider.ts', '--ends', '1', '-o', 'wider', '--json')
     expect(lastObject(out)).toMatchObject({
       descriptor: { classes: [{ adds: 'more values of add(0)', back: 'exact' }] }
     })
@@ -462,6 +463,19 @@ describe('patching a class', () => {
   it('refuses any other difference, and lists each on its own line', async () => {
     const err: unknown = expect.stringMatching(/differs from version 2.*defineUpgrade\(\{ changes \}\).*\n +add\(/s)
     expect(await patch('./counter.ts')).toMatchObject({ code: 2, err })
+  })
+
+  it('lists what the changes of a derived upgrade leave unexplained, each on its own line', async () => {
+    await writeFile(
+      join(folder, 'unexplained.ts'),
+      `import { defineUpgrade } from '@instar/simulator-runtime'
+      import twin from './counter-with-history.js'
+      export default defineUpgrade({ from: twin.from, to: twin.to, changes: [], stored: {} })`
+    )
+    expect(await patch('./unexplained.ts')).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/\n +add\(/) as string
+    })
   })
 
   const sourceVersionsOf = (out: string) =>
