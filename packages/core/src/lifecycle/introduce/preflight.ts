@@ -10,7 +10,7 @@ import { refusalOf } from '../../hosting/programs.js'
 import { committedRelease } from '../../hosting/releases.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { Lack, MachineFacts, PreflightStep } from '../../state/host-state.js'
-import { measurementsOf } from './rehearse-state.js'
+import { findFullRehearsal } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
 
@@ -147,7 +147,7 @@ function diskNeed(
   const reckoned = traitsOf(upgrade).takesSnapshot
     ? 0
     : Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
-  const built = measurementsOf(state, progress)?.diskBytes ?? reckoned
+  const built = findFullRehearsal(state, progress)?.diskBytes ?? reckoned
   return Math.max(built, upgrade.needs?.diskBytes ?? 0) * statesAtOnce(state, progress.version) + spareDiskBytes
 }
 

@@ -109,7 +109,7 @@ function needsSample(state: Readonly<PeerState>, { version, hasReadEntry }: Vers
 }
 
 /** Returns the last rehearsal on the current state, if it has measured the upgrade's pause and disk space. */
-export function measurementsOf(state: Readonly<PeerState>, progress: VersionProgress): RehearsedState | undefined {
+export function findFullRehearsal(state: Readonly<PeerState>, progress: VersionProgress): RehearsedState | undefined {
   const passed = rehearsalOf(state, progress)
   return passed?.isSample ? undefined : passed
 }
@@ -285,7 +285,7 @@ export function withPause(state: Readonly<PeerState>, progress: VersionProgress,
 
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */
 export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
-  const passed = measurementsOf(state, progress)
+  const passed = findFullRehearsal(state, progress)
   if (passed === undefined) return {}
   if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
   const pause = durationWords(Math.max(1, passed.pauseMs))
