@@ -3,7 +3,7 @@
 # Guess:  the database stays empty, whatever the dump contains.
 # Seen:   with PostgreSQL 18.6, it keeps 0 tables without a large object, and 1 table with one. The script has a COMMIT of its own behind
 #         the large objects, which ends the caller's transaction.
-# So:     a restore passes `--single-transaction`, whose script has its only COMMIT at the end (packages/program/src/postgresql.ts).
+# So:     a restore passes `--single-transaction`, whose script has its only COMMIT at the end (packages/program/src/databases/postgresql.ts).
 # Needs:  micromamba.
 set -euo pipefail
 cd "$(mktemp -d)"

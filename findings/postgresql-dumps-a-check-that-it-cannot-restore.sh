@@ -3,7 +3,7 @@
 # Guess:  pg_restore accepts what pg_dump has written without a warning, at least if a restore of the schema alone succeeds.
 # Seen:   with PostgreSQL 18.6, the schema is restored, but the rows fail with `relation "colours" does not exist`, although it exists.
 #         A dump empties the search path, and the CHECK runs for each row.
-# So:     a rollback empties and restores the database in one transaction (packages/program/src/postgresql.ts).
+# So:     a rollback empties and restores the database in one transaction (packages/program/src/databases/postgresql.ts).
 # Needs:  micromamba.
 set -euo pipefail
 cd "$(mktemp -d)"

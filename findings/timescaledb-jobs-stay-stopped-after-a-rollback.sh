@@ -3,7 +3,7 @@
 # Guess:  the database is as before.
 # Seen:   with TimescaleDB 2.31.0 on PostgreSQL 18.6, `timescaledb.restoring` is off again, but the scheduler of background jobs stays
 #         stopped: "off|1" becomes "off|0", also after the launcher's next round. Only restart_background_workers() brings "off|1" back.
-# So:     a restore asks for that restart at once (packages/program/src/postgresql.ts).
+# So:     a restore asks for that restart at once (packages/program/src/databases/postgresql.ts).
 # Needs:  a Debian machine whose mirror has these versions.
 set -euo pipefail
 . "$(dirname "$0")/../.ci/debian.sh"

@@ -1,5 +1,5 @@
 // The files of a container belong to subordinate ids, and the peer's user cannot read them. A helper process in the containers' user
-// namespace can. Functions that need such files run there instead, as soon as this process has a helper (program/src/file-helper.ts).
+// namespace can. Functions that need such files run there instead, as soon as this process has a helper (program/src/helper/file-helper.ts).
 
 import { errorCodeOf } from '@instar/core'
 

@@ -6,7 +6,7 @@ import { beforeEach, describe, expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 import { dataFolderOf } from '../../src/files/binding.js'
-import { StateRecord } from '../../src/state-record.js'
+import { StateRecord } from '../../src/switch/state-record.js'
 
 const { signal } = new AbortController()
 let directory: string

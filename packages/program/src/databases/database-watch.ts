@@ -1,0 +1,106 @@
+// Asks whether the server of a declared database answers. The check needs no tool and no password, because any answer is enough.
+
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { databasesOf, errorCodeOf, toDatabaseBinding, type DatabasesOutcome, type Program } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type { Address } from '../network/ports.js'
+
+type Declared = Pick<Program, 'volumes'>
+
+interface Server {
+  readonly name: string
+  readonly address: string
+  readonly isOwn: boolean
+  readonly place: Address | { readonly path: string }
+  /** For PostgreSQL: the first message of a session. Any other server only has to accept a connection. */
+  readonly greeting: Buffer | undefined
+}
+
+const answerMs = 5000
+/** These errors say nothing about the server. */
+const ownFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EACCES', 'EPERM'])
+
+/** Finds the databases of a program that are down. */
+export class DatabaseWatch {
+  readonly #config: () => ConfigValues
+  /** The addresses that have answered while no program ran. */
+  readonly #outside = new Set<string>()
+
+  constructor(config: () => ConfigValues) {
+    this.#config = config
+  }
+
+  /** Notes which shared databases lie outside the release. Call it right before the program starts. Never rejects. */
+  async beforeStart(program: Declared): Promise<void> {
+    const shared = serversOf(program, this.#config()).filter(each => !each.isOwn && !this.#outside.has(each.address))
+    await Promise.all(shared.map(async each => (await answers(each)) && this.#outside.add(each.address)))
+  }
+
+  /**
+   * Names a database that does not answer. It leaves out a server that the program may start itself, because the peer would wait for that
+   * one for ever. An own database is never such a server, since the peer saves it while the program is stopped. Never rejects.
+   */
+  async check(program: Declared, only?: 'own'): Promise<DatabasesOutcome> {
+    const of = 'checkDatabases'
+    for (const server of serversOf(program, this.#config()))
+      if ((server.isOwn || (only === undefined && this.#outside.has(server.address))) && !(await answers(server)))
+        return { of, ok: false, silent: server.name }
+    return { of, ok: true }
+  }
+}
+
+/** Lists the hosts and ports of a program's databases. */
+export function databaseServersOf(program: Declared, values: ConfigValues): Address[] {
+  return serversOf(program, values).flatMap(({ place }) => ('port' in place ? place : []))
+}
+
+/** Lists the databases whose URL names exactly one server. */
+function serversOf(program: Declared, values: ConfigValues): Server[] {
+  return databasesOf(program).flatMap(([name, { kind }]) => {
+    const binding = toDatabaseBinding(values[`database.${name}`])
+    const target = binding && targetOf(binding.address, kind === 'postgresql')
+    return binding === undefined || target === undefined ? [] : { name, ...binding, ...target }
+  })
+}
+
+function targetOf(address: string, isPostgresql: boolean): Pick<Server, 'place' | 'greeting'> | undefined {
+  const form = /^[^:]+:\/\/(?:([^@/]*)@)?(?:\[([^\]]+)\]|([^:/?,]*))(?::(\d+))?(?:\/([^?]*))?(?:\?(.*))?$/
+  const match = form.exec(address)
+  if (match === null) return undefined
+  const [, user = '', ipv6, named = '', port = isPostgresql ? '5432' : '', database = '', query = ''] = match
+  const given = new URLSearchParams(`host=${ipv6 ?? named}&port=${port}&user=${user}&dbname=${database}&${query}`)
+  const last = (key: string): string => given.getAll(key).at(-1) ?? ''
+  const [host, number] = [last('hostaddr') || last('host'), Number(last('port'))]
+  const isPlain = /^[^,]+$/.test(host) && !given.has('service') && last('sslnegotiation') !== 'direct'
+  if (!isPlain || !Number.isInteger(number) || number < 1 || number > 65_535) return undefined
+  if (!isPostgresql) return host.startsWith('/') ? undefined : { place: { host, port: number }, greeting: undefined }
+  const place = host.startsWith('/') ? { path: `${host}/.s.PGSQL.${number}` } : { host, port: number }
+  return { place, greeting: startupMessage(last('user') || 'postgres', last('dbname')) }
+}
+
+/** Returns the StartupMessage of version 3.0 of PostgreSQL's protocol. */
+function startupMessage(user: string, database: string): Buffer {
+  const message = Buffer.from(`\0\0\0\0\0\x03\0\0user\0${user}\0database\0${database}\0\0`)
+  message.writeUInt32BE(message.length)
+  return message
+}
+
+async function answers({ place, greeting }: Server): Promise<boolean> {
+  const signal = AbortSignal.timeout(answerMs)
+  const socket = connect(place)
+  // A proxy accepts a connection, and ends it if its server is down.
+  socket.on('end', () => socket.destroy(new Error('the connection has ended'))).on('error', () => undefined)
+  try {
+    await once(socket, 'connect', { signal })
+    if (greeting === undefined) return true
+    socket.write(greeting)
+    const [reply] = (await once(socket, 'data', { signal })) as [Buffer]
+    // With the error code 57P03, PostgreSQL says that it is starting, recovering or shutting down.
+    return !reply.includes('\0C57P03\0')
+  } catch (thrown) {
+    return ownFaults.has(errorCodeOf(thrown))
+  } finally {
+    socket.destroy()
+  }
+}

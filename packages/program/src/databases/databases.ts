@@ -1,0 +1,349 @@
+// A program's own databases follow its files. Before a command runs on another state than the last one, the peer saves the rows under the
+// name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and runs `afterRestore`. This one
+// rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
+//
+//     contents.json            which state the databases hold; see `Contents`
+//     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder says that `afterRestore` is due
+//     aside/version-<n>.…      rows that a restore has dropped. Only the operator deletes them
+//     work/, measuring/        the file of the running command
+//
+// Each step is on disk before the next begins, and is safe to repeat after a kill. After a failed restore, the peer returns to the last
+// state. PostgreSQL then still has the rows of that state, so the return needs no restore, which could fail too.
+
+import { constants, existsSync } from 'node:fs'
+import { copyFile, link, lstat, mkdir, readdir, readFile, rename } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import {
+  databasesOf,
+  InstarError,
+  maybeParseJson,
+  messageOf,
+  toClause,
+  toDatabaseBinding,
+  unlessMissing,
+  type ProgramPlan
+} from '@instar/core'
+import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
+import { directoryOf, findDirectory, partsFileOf } from '../files/directories.js'
+import { stateError } from '@instar/simulator-runtime/host'
+import { createRedaction, describeProcessExit, type RunningCommand } from '@instar/sandbox'
+import { configOf, inheritedEnvironment } from '../launch/command-line.js'
+import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
+import { launch, mentionsFullDisk, syncChanges, untilExit, type ProgramJob } from '../launch/program-commands.js'
+
+/** Says whose rows the databases hold. */
+interface Contents {
+  readonly space: string
+  /** The last version that has used the databases. */
+  readonly version: number
+  readonly program: ProgramPlan
+  /** With `saved`, no command has run since the rows were saved or restored. With `restoring`, only the saved rows count. */
+  readonly phase: 'used' | 'saved' | 'restoring'
+  /** While restoring: the addresses of the databases whose rows are safe elsewhere. A backup lists none. */
+  readonly replaceable?: readonly string[]
+  /** While restoring: the fingerprint that the database at each address had with the rows of `space`. */
+  readonly fingerprints?: Readonly<Record<string, string | undefined>> | undefined
+}
+
+/** A database that only this peer's program uses. */
+export interface OwnDatabase {
+  readonly name: string
+  readonly address: string
+  readonly tools: DatabaseTools
+}
+
+/** Saves and restores the own databases of one program. Methods throw InstarError DatabaseFailed. */
+export class Databases {
+  readonly #folder: string
+  readonly #job: ProgramJob
+
+  constructor(folder: string, job: ProgramJob) {
+    this.#folder = folder
+    this.#job = job
+  }
+
+  /** Brings the databases to a state whose files are in the data folder. Call it before a command runs on that state. */
+  enter(space: string): Promise<void> {
+    return this.#onDisk(this.#enter(space))
+  }
+
+  async #enter(space: string): Promise<void> {
+    const { version, program } = this.#job
+    const last = await this.#read()
+    if (last === undefined && program.afterRestore === undefined && databasesOf(program).length === 0) return
+    const saved = this.#savedOf(space)
+    if (last !== undefined && (last.space !== space || last.phase !== 'used')) {
+      const isReturn = existsSync(saved)
+      if (last.phase === 'restoring' || (isReturn && last.space !== space)) await this.#restore(last, space)
+      else if (last.phase === 'used') await this.#saveForSwitch(last)
+      if (isReturn) await runAfterRestore(this.#job)
+    }
+    const used: Contents = { space, version, program, phase: 'used' }
+    // An ordinary start writes nothing, so it works on a full disk.
+    if (!isDeepStrictEqual(last, JSON.parse(JSON.stringify(used)))) await this.#write(used)
+    await removeDirectory(saved)
+  }
+
+  /** Saves the rows of a state before its files get a snapshot. @param isRollback also sets the rows aside */
+  leave(space: string, isRollback: boolean): Promise<void> {
+    return this.#onDisk(this.#leave(space, isRollback))
+  }
+
+  async #leave(space: string, isRollback: boolean): Promise<void> {
+    const before = await this.#read()
+    if (before?.space !== space || before.phase !== 'used') await this.enter(space)
+    const last = await this.#read()
+    if (last === undefined) return
+    await this.#saveForSwitch(last)
+    if (!isRollback) return
+    for (const { name } of this.#own(last)) await this.#setAside(join(this.#savedOf(space), name), last.version)
+  }
+
+  /** Checks that a restore is permitted. It only reads. */
+  async assertPermitted(): Promise<void> {
+    for (const { name, tools } of this.#own(await this.#read()))
+      await this.#try(cannotRestore(name), () => tools.assertPermitted?.(), withoutRestores)
+  }
+
+  /** Returns how many milliseconds saving takes, and lends each dump to `use`. It only reads, and runs no command of the new version. */
+  async measure(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
+    let savingMs = 0
+    const builtIn = databasesOf(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
+    const program = { ...this.#job.program, volumes: Object.fromEntries(builtIn) }
+    for (const database of this.#own(await this.#read(), { ...this.#job, program })) {
+      const save = async (file: string): Promise<void> => {
+        const begunMs = performance.now()
+        await this.#saveTo(file, database.tools)
+        savingMs += performance.now() - begunMs
+        await use(database, file)
+      }
+      await this.#withFile(database.name, save, 'measuring')
+    }
+    return savingMs
+  }
+
+  /** Writes the rows of all states to a backup, while the program is stopped. Returns the names of the databases. */
+  async backUp(to: string): Promise<string[]> {
+    const last = await this.#read()
+    if (last === undefined) return []
+    const copy = new Databases(to, this.#job)
+    for (const space of await namesIn(join(this.#folder, 'saved'))) {
+      await mkdir(copy.#savedOf(space), { recursive: true, mode: 0o700 })
+      for (const name of await namesIn(this.#savedOf(space)))
+        await link(join(this.#savedOf(space), name), join(copy.#savedOf(space), name)).catch(unlessMissing)
+    }
+    await this.#save(this.#own(last), copy.#savedOf(last.space))
+    await copy.#write({ ...last, phase: 'restoring' })
+    return this.#own(last).map(each => each.name)
+  }
+
+  /** Deletes the saved rows of the states whose files and list of parts are gone. */
+  async dropUnused(): Promise<void> {
+    const { stateDirectory } = this.#job
+    for (const space of await namesIn(join(this.#folder, 'saved')))
+      if ((await findDirectory(stateDirectory, space)) === undefined && !existsSync(partsFileOf(stateDirectory, space)))
+        await removeDirectory(this.#savedOf(space))
+  }
+
+  async #saveForSwitch(last: Contents): Promise<void> {
+    await this.#save(this.#own(last), this.#savedOf(last.space), ({ name, tools }, file) =>
+      this.#try(cannotRestore(name), () => tools.assertRestorable?.(file), withoutRestores)
+    )
+    await this.#write({ ...last, phase: 'saved' })
+  }
+
+  async #restore(last: Contents, space: string): Promise<void> {
+    const { version, program } = this.#job
+    const [saved, left] = [this.#savedOf(space), this.#savedOf(last.space)]
+    // An interrupted restore may have emptied a database that the wanted state has no rows for.
+    const sources = last.phase === 'restoring' ? [saved, left] : [saved]
+    const due = this.#own(last).flatMap(database => {
+      const source = sources.map(each => join(each, database.name)).find(each => existsSync(each))
+      return source === undefined ? [] : { ...database, source }
+    })
+    for (const database of due)
+      if (last.phase === 'restoring' && last.replaceable?.includes(database.address) !== true)
+        await this.#protectUnknown(database)
+    const found = await this.#disconnect(due)
+    if (last.phase !== 'restoring') {
+      await this.#save(this.#own(last), left)
+      // The author's command can fail after it has dropped the rows.
+      for (const { name, tools } of due)
+        if (tools.fingerprint === undefined) await this.#setAside(join(left, name), last.version)
+    }
+    const fingerprints = last.phase === 'restoring' ? last.fingerprints : found
+    await this.#write({ ...last, phase: 'restoring', replaceable: due.map(each => each.address), fingerprints })
+    for (const { source, ...database } of due) {
+      const { address } = database
+      const isUntouched = found[address] !== undefined && found[address] === fingerprints?.[address]
+      if (!isUntouched || dirname(source) !== left) await this.#restoreFrom(source, database)
+    }
+    for (const name of last.space === space ? [] : await namesIn(left))
+      if (existsSync(join(saved, name))) await this.#setAside(join(left, name), last.version)
+    // The operator has bound these databases as shared meanwhile, and may want to restore them by hand.
+    for (const name of await namesIn(saved))
+      if (!due.some(each => each.name === name)) await this.#setAside(join(saved, name), version)
+    await this.#write({ space, version, program, phase: 'saved' })
+  }
+
+  /** Ends old sessions, and returns the fingerprints by address. */
+  async #disconnect(databases: readonly OwnDatabase[]): Promise<Record<string, string | undefined>> {
+    const found: Record<string, string | undefined> = {}
+    for (const { name, address, tools } of databases)
+      await this.#withFile(name, file =>
+        this.#try(`The database ${name} is not usable`, async () => {
+          await tools.disconnect?.()
+          found[address] = await tools.fingerprint?.(file)
+        })
+      )
+    return found
+  }
+
+  #restoreFrom(source: string, { name, tools }: OwnDatabase): Promise<void> {
+    const advice = `; remove the cause or, if the program stays down, restore ${source} into a new database by hand, and bind that as shared`
+    const detail = { restoreFailed: tools.fingerprint !== undefined }
+    return this.#withFile(name, async file => {
+      // The author's command may change its file.
+      await copyFile(source, file, constants.COPYFILE_FICLONE)
+      await this.#try(`The database ${name} could not be restored`, () => tools.restore(file), advice, detail)
+    })
+  }
+
+  /** A restored backup may still name the database of the original peer. Only built-in tools can tell whether it is empty. */
+  async #protectUnknown({ name, tools }: OwnDatabase): Promise<void> {
+    const what = `The saved rows need an empty database, so set database.${name} to one with \`instar service config\``
+    if (tools.assertEmpty !== undefined) return this.#try(what, () => tools.assertEmpty?.())
+    await this.#withFile(name, async file => {
+      await this.#saveTo(file, tools)
+      await this.#setAside(file, this.#job.version)
+    })
+  }
+
+  async #save(
+    databases: readonly OwnDatabase[],
+    folder: string,
+    check?: (database: OwnDatabase, file: string) => Promise<void>
+  ): Promise<void> {
+    await mkdir(folder, { recursive: true, mode: 0o700 })
+    for (const database of databases)
+      await this.#withFile(database.name, async file => {
+        await this.#saveTo(file, database.tools)
+        await check?.(database, file)
+        await assertFile(file)
+        await rename(file, join(folder, database.name))
+      })
+    for (const each of [folder, dirname(folder), this.#folder]) await syncPath(each)
+  }
+
+  #saveTo(file: string, tools: DatabaseTools): Promise<void> {
+    return this.#try(`The database ${basename(file)} could not be saved`, async () => {
+      await tools.save(file)
+      await assertFile(file)
+      await syncPath(file)
+    })
+  }
+
+  async #setAside(file: string, version: number): Promise<void> {
+    const time = (await lstat(file)).mtime.toISOString().replaceAll(':', '-')
+    const path = join(this.#folder, 'aside', `version-${version}.${basename(file)}.${time}.dump`)
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    if (!existsSync(path)) await link(file, path)
+    for (const each of [dirname(path), this.#folder]) await syncPath(each)
+  }
+
+  async #withFile(name: string, use: (file: string) => Promise<void>, folder = 'work'): Promise<void> {
+    const work = join(this.#folder, folder)
+    await removeDirectory(work)
+    await mkdir(work, { recursive: true, mode: 0o700 })
+    await use(join(work, name)).finally(() => removeDirectory(work))
+  }
+
+  /** Includes the databases of the last version, so that the first release that declares a database can roll back. */
+  #own(last: Contents | undefined, job = this.#job): OwnDatabase[] {
+    const { version, program } = last ?? job
+    const all = [{ ...job, version, program, config: configOf(program, job.values) }, job].flatMap(ownDatabasesOf)
+    return [...new Map(all.map(each => [each.name, each])).values()]
+  }
+
+  async #try(what: string, work: () => Promise<void> | undefined, advice = '', detail = {}): Promise<void> {
+    try {
+      await work()
+    } catch (cause) {
+      this.#job.signal.throwIfAborted()
+      throw new InstarError('DatabaseFailed', `${what}: ${toClause(messageOf(cause))}${advice}.`, { cause, detail })
+    }
+  }
+
+  /** A full or failing disk must not count against a version. */
+  #onDisk(work: Promise<void>): Promise<void> {
+    return work.catch((thrown: unknown) => Promise.reject(stateError(thrown, this.#folder)))
+  }
+
+  #savedOf(space: string): string {
+    // `directoryOf` refuses a name that would lead out of the folder.
+    return join(this.#folder, 'saved', basename(directoryOf(this.#job.stateDirectory, space)))
+  }
+
+  async #read(): Promise<Contents | undefined> {
+    const path = join(this.#folder, 'contents.json')
+    const text = await readFile(path, 'utf8').catch(unlessMissing)
+    const contents = maybeParseJson(text ?? '') as Contents | undefined
+    if (text === undefined || typeof contents?.space === 'string') return contents
+    throw new InstarError('DataDirectoryDamaged', `${path} is damaged: restore a backup of this peer.`)
+  }
+
+  async #write(contents: Contents): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    await syncPath(dirname(this.#folder))
+    await replaceFile(join(this.#folder, 'contents.json'), JSON.stringify(contents), 0o600)
+  }
+}
+
+/** Runs the author's command for data that was restored or copied, if there is one. @throws InstarError HostFailed, DiskFull */
+export async function runAfterRestore(job: ProgramJob): Promise<void> {
+  if (job.program.afterRestore === undefined) return
+  const begunMs = Date.now()
+  const exit = await untilExit(await launch(job, job.program.afterRestore, { source: 'migration' }), job.signal)
+  // The peer records next that the command has run, so a power cut must not undo its work.
+  if (exit.code === 0) return job.copyOf === undefined ? syncChanges(job, begunMs) : undefined
+  const how = describeProcessExit(exit)
+  const message = `The command that version ${job.version} runs after a restore failed: ${how}.`
+  throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message, { detail: { how } })
+}
+
+function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
+  const { launcher, values, version, signal } = job
+  const succeed = async (command: RunningCommand): Promise<void> => assertSucceeded(await untilExit(command, signal))
+  return databasesOf(job.program).flatMap(([name, volume]) => {
+    const binding = toDatabaseBinding(values[`database.${name}`])
+    if (binding?.isOwn !== true) return []
+    const { address, password } = binding
+    if (volume.kind === 'database') {
+      const run = (words: readonly string[]) => async (file: string) =>
+        succeed(await launch(job, words, { source: 'migration', file }))
+      return { name, address, tools: { save: run(volume.save), restore: run(volume.restore) } }
+    }
+    const env = { ...inheritedEnvironment(), PGPASSWORD: password, PGCONNECT_TIMEOUT: '10' }
+    const common = { env, cwd: '/', version, source: 'migration', redact: createRedaction(values) } as const
+    const tools = createPostgresql(address, async (argv, file) =>
+      succeed(await launcher.start({ ...common, argv, reach: { write: file === undefined ? [] : [dirname(file)] } }))
+    )
+    return { name, address, tools }
+  })
+}
+
+/** A link could lead the peer to its own keys. */
+async function assertFile(file: string): Promise<void> {
+  if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
+}
+
+const withoutRestores = '; to go on without rollbacks of its rows, bind the database as shared'
+
+function cannotRestore(name: string): string {
+  return `A rollback would fail to restore the database ${name}`
+}
+
+async function namesIn(folder: string): Promise<string[]> {
+  return (await readdir(folder).catch(unlessMissing)) ?? []
+}

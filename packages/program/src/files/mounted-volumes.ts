@@ -1,0 +1,43 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { processesOf, type ProgramPlan } from '@instar/core'
+import { isInside, type DataPaths } from '@instar/disk'
+import { dataFolderOf } from './binding.js'
+import type { FolderVolumes } from './folder-volumes.js'
+
+/** A program on the real data, or on a rehearsal's copy. */
+export interface VolumesJob {
+  readonly program: ProgramPlan
+  readonly stateDirectory: string
+  readonly copyOf?: string
+  readonly overlays?: ReadonlyMap<string, unknown> | undefined
+  readonly volumes?: FolderVolumes | undefined
+  readonly folderOf: (bundle: string) => Promise<string>
+  readonly signal: AbortSignal
+}
+
+/** Returns the folders that a job may change, by the names of their volumes. */
+export function foldersOfJob({ program, stateDirectory, copyOf, volumes, overlays }: VolumesJob): Map<string, string> {
+  const folders = new Map([['data', dataFolderOf(stateDirectory)]])
+  for (const { name, path, copy } of volumes?.mountsOf(program) ?? [])
+    if (copyOf === undefined || copy !== undefined) folders.set(name, copy ?? path)
+  for (const name of overlays?.keys() ?? []) folders.delete(name)
+  return folders
+}
+
+/** Lists the mounts of those folders. Of several mounts of a volume, those come first whose image has files or an owner there. */
+export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
+  const folders = foldersOfJob(job)
+  const mounted = []
+  for (const process of processesOf(job.program)) {
+    const { mounts = {}, uid = 0, gid = 0, container } = process.image ?? {}
+    const [image, user] = [await job.folderOf(process.bundle), uid === 0 ? undefined : ([uid, gid] as const)]
+    for (const [path, { volume = '', readOnly: isReadOnly = false }] of Object.entries(mounts)) {
+      const [folder, fills] = [folders.get(volume), container?.fills?.includes(path) === true]
+      if (folder === undefined) continue
+      const rank = Number(fills) + Number(existsSync(join(images, process.bundle, path)))
+      mounted.push({ rank, isBound: !isInside(root, folder), process, folder, image, path, user, isReadOnly, fills })
+    }
+  }
+  return mounted.sort((a, b) => b.rank - a.rank)
+}

@@ -1,0 +1,61 @@
+import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { InstarError } from '@instar/core'
+import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
+import { assertSpawned, enterUserNamespace, systemPath } from '@instar/sandbox'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { Channel, type Message } from './channel.js'
+
+/** Lets this process reach the files of containers from now on. Returns the words that enter their user namespace. @throws with advice */
+export async function useFileHelper(): Promise<string[]> {
+  const users = await enterUserNamespace()
+  if (fileHelper === undefined && process.geteuid?.() !== 0) setFileHelper(new HelperProcess(users))
+  return users
+}
+
+const env = { PATH: systemPath() }
+
+/** Starts its process at the first call, and again if that process has ended. */
+class HelperProcess implements FileHelper {
+  #users: readonly string[]
+  #running: { readonly child: ChildProcess; readonly channel: Channel } | undefined
+
+  constructor(users: readonly string[]) {
+    this.#users = users
+  }
+
+  async call<T>(name: string, ...args: unknown[]): Promise<T> {
+    this.#users = await enterUserNamespace()
+    const { child, channel } = (this.#running ??= this.#start())
+    child.ref()
+    return (await channel.call(name, args).finally(() => channel.isIdle && child.unref())) as T
+  }
+
+  runSync(folder: number, words: readonly string[]): string | undefined {
+    const stdio = ['ignore', 'pipe', 'ignore', folder] as const
+    const { status, stdout } = spawnSync('env', [...this.#users, ...words], {
+      env,
+      stdio: [...stdio],
+      maxBuffer: Infinity
+    })
+    return status === 0 ? stdout.toString() : undefined
+  }
+
+  #start() {
+    const entry = fileURLToPath(new URL('../../dist/bundled/helper-process.js', import.meta.url))
+    const child = spawn('env', [...this.#users, process.execPath, entry], {
+      ...{ env, detached: true, serialization: 'advanced' },
+      stdio: ['ignore', 'ignore', 'ignore', 'ipc', ...hideDescriptors(4)]
+    })
+    const channel = new Channel(message => child.send(message))
+    assertSpawned(child).on('message', (message: Message) => channel.receive(message))
+    child.channel?.unref()
+    child.once('exit', (code, signal) => {
+      this.#running = undefined
+      channel.fail(
+        new InstarError('ProcessNotStarted', `The helper for files has ended (${code ?? signal}): try again.`)
+      )
+    })
+    return { child, channel }
+  }
+}

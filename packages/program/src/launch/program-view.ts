@@ -1,0 +1,136 @@
+import { realpath } from 'node:fs/promises'
+import { lstatSync, realpathSync } from 'node:fs'
+import { constants } from 'node:os'
+import { join } from 'node:path'
+import { getsDataFolder, InstarError, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { dataFolderOf, snapshotsName } from '../files/binding.js'
+import { isClosed, isDataFolderUnused } from '../files/directories.js'
+import type { FolderVolumes, VolumeMount } from '../files/folder-volumes.js'
+import { resolveInRoot, userOf, type ImageRoot, type Launcher, type Reach } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { rootNameOf } from '../files/roots.js'
+import { flawOfMount, machineZone, ownMountsOf } from './own-settings.js'
+
+const previousPath = '/instar/previous'
+
+interface Place {
+  readonly launcher: Pick<Launcher, 'sandbox'>
+  readonly program: ProgramPlan
+  readonly process: ProcessPlan
+  readonly folderOf: (bundle: string) => Promise<string>
+  readonly stateDirectory: string
+  readonly copyOf?: string
+  readonly overlays?: ReadonlyMap<string, unknown> | undefined
+  readonly values: ConfigValues
+  readonly volumes?: FolderVolumes | undefined
+}
+
+/** The folders of a program's command, at the paths under which the command sees them. */
+interface ProgramView {
+  readonly cwd: string
+  readonly data: string
+  readonly folders: readonly VolumeMount[]
+  readonly previous: string | undefined
+  readonly reach: Reach
+}
+
+/**
+ * Returns the folders of one command. A rehearsal sees its copy at the path of the real data.
+ *
+ * @param work a further folder in which the command may write
+ * @param shown further folders that it may read
+ */
+export async function viewOfProgram(
+  place: Place,
+  words: readonly string[],
+  work?: string,
+  shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
+): Promise<ProgramView> {
+  const { launcher, program, folderOf, stateDirectory, copyOf } = place
+  const isNamed = JSON.stringify([words, place.process.env]).includes('{previous}')
+  const release = await folderOf(place.process.bundle)
+  const previous = isNamed && program.previous !== undefined ? await folderOf(program.previous) : undefined
+  const data = dataFolderOf(copyOf ?? stateDirectory)
+  const folders = place.volumes?.mountsOf(program) ?? []
+  if (launcher.sandbox === undefined) {
+    invariant(copyOf === undefined, 'a program is rehearsed only in a sandbox')
+    return { cwd: release, data, folders, previous, reach: {} }
+  }
+  const root = rootNameOf(program, place.process)
+  const files = await realpath(release)
+  const read = [{ from: files, to: releasePath }, ...shown]
+  if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
+  const write: typeof read = []
+  // During an overlap, the peer copies and moves the data folder while programs run. A write to it could get lost.
+  const isReadOnly =
+    program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(copyOf ?? stateDirectory)
+  const ofData = isReadOnly ? read : write
+  ofData.push({ from: dataFolderOf(stateDirectory), to: data })
+  if (work !== undefined) write.push({ from: work, to: work })
+  for (const { path, copy } of folders) {
+    // A kept folder has no copy, so a rehearsal may only read it.
+    const mounts = copyOf !== undefined && copy === undefined ? read : write
+    mounts.push({ from: copy ?? path, to: path })
+  }
+  const own = furtherMountsOf(place).map((each, i) => {
+    const to = root === undefined ? each.to : `/instar/mounts/${i}`
+    ;(each.isWritable && copyOf === undefined ? write : read).push({ from: realpathSync.native(each.from), to })
+    return { from: to, to: each.to }
+  })
+  const snapshots = [data, ...folders.map(each => each.path)]
+    .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
+    .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
+  const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))
+  const reach = { read, write, overlays, hide: snapshots, isRehearsal: copyOf !== undefined }
+  const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
+  if (root === undefined) return view
+  const { container, uid = 0, gid = 0 } = place.process.image ?? {}
+  return inImage(
+    view,
+    { ...place.process, words, work, files },
+    [...shown.map(({ to }) => ({ from: to, to })), ...own],
+    { name: root, ...(container ? { uid, gid } : userOf(place.process, files)) }
+  )
+}
+
+/** Lists the operator's mounts, and the time zone of a container. @throws InstarError ProcessNotStarted */
+function furtherMountsOf({ process, values, volumes, launcher }: Place) {
+  const mounts = ownMountsOf(values, process.name)
+  for (const each of mounts) {
+    const flaw = flawOfMount(each, values, volumes?.closedFolders() ?? [], launcher.sandbox?.write)
+    if (flaw !== undefined)
+      throw new InstarError('ProcessNotStarted', `The mount at ${each.to} cannot be used, because ${flaw}.`)
+  }
+  const zone = process.image?.container && machineZone()
+  return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts
+}
+
+/** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
+function inImage(
+  view: ProgramView,
+  command: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
+  further: ImageRoot['mounts'],
+  root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
+): ProgramView {
+  const { image, env, words, work, files } = command
+  const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
+  const volumes = [{ name: 'data', path: view.data, copy: undefined }, ...view.folders]
+  const pathOf = (volume: string): string =>
+    Object.keys(declared).find(to => declared[to]?.volume === volume) ?? `/instar/volumes/${volume}`
+  const named = volumes.filter(({ name }) => JSON.stringify([words, env]).includes(`{${name}}`))
+  const wanted = { ...Object.fromEntries(named.map(({ name }) => [pathOf(name), { volume: name }])), ...declared }
+  const mounts: Array<ImageRoot['mounts'][number]> = Object.entries<(typeof declared)[string]>(wanted).map(
+    ([to, { volume, readOnly }]) => {
+      const from = volumes.find(each => each.name === volume)?.path
+      // A published file comes from the bundle, where no process can replace it by a link.
+      return { from: from ?? releasePath + resolveInRoot(files, to), to, isReadOnly: readOnly === true || !from }
+    }
+  )
+  for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })
+  const signal = Object.hasOwn(constants.signals, stopSignal) ? (stopSignal as NodeJS.Signals) : 'SIGTERM'
+  return {
+    ...{ cwd, data: pathOf('data'), previous: view.previous },
+    folders: view.folders.map(each => ({ ...each, path: pathOf(each.name) })),
+    reach: { ...view.reach, image: { ...root, mounts: [...mounts, ...further], stopSignal: signal } }
+  }
+}

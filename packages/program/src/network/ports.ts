@@ -1,0 +1,246 @@
+// Programs store their ports, so an endpoint keeps the port that the peer has chosen for it. The port must stay free while the program is
+// down:
+//
+// - The kernel must not give it to an outgoing connection, so it lies outside the ephemeral range.
+// - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
+//   network namespace, and ends with its process. Only Linux has abstract sockets.
+// - A stopped peer has no claims. So the search for a port starts at a number that advances with the clock, away from recent choices.
+//
+// Two releases that overlap need two ports for each endpoint. The next release gets the one that the running release does not have.
+
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer, isIPv6, type Server } from 'node:net'
+import {
+  endpointsOf,
+  errorCodeOf,
+  hasContainers,
+  InstarError,
+  isDirect,
+  messageOf,
+  unlessMissing,
+  type Endpoint,
+  type Program
+} from '@instar/core'
+import { onDisk, replaceFile } from '@instar/disk'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import pLimit from 'p-limit'
+import * as z from 'zod'
+import { readProc } from '@instar/sandbox'
+import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
+import { rootNamesOf, type WithImages } from '../files/roots.js'
+
+/** An IP address or a name, and a port. */
+export interface Address {
+  readonly host: string
+  readonly port: number
+}
+
+/** An endpoint at this peer. The machine reaches the program at `host` and `port`. */
+export interface BoundEndpoint extends Endpoint {
+  /** Where the program listens in its private network. */
+  readonly inside?: Address | undefined
+  readonly host: string
+  readonly port: number
+  readonly binding?: EndpointBinding | undefined
+  /** Set if `port` is the endpoint's second port. */
+  readonly isSecond?: true
+}
+
+/** The address at which a program listens, unless its operator binds a direct endpoint. */
+export const loopback = '127.0.0.1'
+/** These ports lie below the usual ephemeral ranges, and below the node ports of Kubernetes. */
+const [portFirst, portsCount] = [20_000, 10_000]
+const msPerPort = 250
+const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
+
+type WithNetwork = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
+
+/** Whether the processes of a program have a network of their own. */
+export function hasPrivateNetwork(program: WithNetwork): boolean {
+  return program.privateNetwork === true || rootNamesOf(program).length > 0
+}
+
+/** Returns the port on which the program itself listens. */
+export function portInside({ inside, port }: BoundEndpoint): number {
+  return inside?.port ?? port
+}
+
+/** Whether a program has got the second ports of its endpoints. */
+export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
+  return endpoints.some(each => each.isSecond)
+}
+
+/** Gives each endpoint of a peer's programs its port. */
+export class Ports {
+  readonly #path: string | undefined
+  readonly #now: () => number
+  readonly #claims: Server[] = []
+  #chosen = new Map<string, number>()
+  readonly #inTurn = pLimit(1)
+
+  /** @param path the file with the chosen ports. Without it, they last only as long as this object */
+  constructor(path?: string, now = Date.now) {
+    this.#path = path
+    this.#now = now
+  }
+
+  /** Reads the ports of earlier runs, and claims them. @throws InstarError BadConfig */
+  async start(): Promise<void> {
+    const path = this.#path
+    const text = path && (await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing)))
+    try {
+      this.#chosen = new Map(Object.entries(fileSchema.parse(JSON.parse(text ?? '{}'))))
+    } catch (cause) {
+      throw new InstarError(
+        'BadConfig',
+        `${path} is not a JSON object of names and ports: correct the file, or delete it to get new ports.`,
+        { cause }
+      )
+    }
+    // If another peer has taken a port in the meantime, the start of the program reports that.
+    for (const port of this.#chosen.values()) await this.#claim(port)
+  }
+
+  /** Ends the claims. */
+  stop(): void {
+    for (const claim of this.#claims.splice(0)) claim.close()
+  }
+
+  /**
+   * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own. In a private
+   * network, the author's port counts only inside, so that several peers of one machine can run the same image.
+   *
+   * @param isSecond gives the second ports instead of the author's and the usual ones
+   * @throws InstarError ProcessNotStarted, DiskFull
+   */
+  bind(program: WithNetwork, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
+    return this.#inTurn(async () => {
+      const isPrivate = hasPrivateNetwork(program)
+      const wanted = endpointsOf(program).map(endpoint => {
+        const { binding, port = isPrivate || isSecond ? undefined : endpoint.port } = choicesFor(endpoint.name, values)
+        const own = isDirect(endpoint) ? binding : undefined
+        return {
+          ...endpoint,
+          authorsPort: endpoint.port,
+          binding,
+          host: own?.host ?? loopback,
+          port: own === undefined || own.port === 0 ? port : own.port
+        }
+      })
+      const given = wanted.flatMap(({ port, binding, authorsPort }) => [port, binding?.port, authorsPort])
+      const bound: BoundEndpoint[] = []
+      for (const { authorsPort, ...each } of wanted) {
+        const key = isSecond ? `${each.name}.second` : each.name
+        const port = each.port ?? this.#chosen.get(key) ?? (await this.#choose(each.name, key, given))
+        // Pasta brings the callers of a direct endpoint to the program's outer address. The peer calls a container over its bridge.
+        const inside = {
+          host: isDirect(each) || hasContainers(program) ? '0.0.0.0' : loopback,
+          port: authorsPort ?? port
+        }
+        bound.push({ ...each, port, ...(isPrivate && { inside }), ...(isSecond && { isSecond }) })
+      }
+      return bound
+    })
+  }
+
+  async #choose(name: string, key: string, given: ReadonlyArray<number | undefined>): Promise<number> {
+    const used = new Set([...given, ...this.#chosen.values()])
+    for (const port of candidatesAt(this.#now())) {
+      // Claim first, because even a short test of another peer's port could make its program fail.
+      if (used.has(port) || !(await this.#claim(port))) continue
+      const obstacle = (await tryTcp(loopback, port)) ?? (await tryUdp(loopback, port))
+      try {
+        if (obstacle === undefined) await this.#store(new Map(this.#chosen).set(key, port))
+      } finally {
+        if (!this.#chosen.has(key)) this.#claims.pop()?.close()
+      }
+      if (obstacle === undefined) return port
+    }
+    throw new InstarError(
+      'ProcessNotStarted',
+      `The peer finds no free port for {${name}}: choose one with \`instar service endpoint pin ${name} <port>\`.`
+    )
+  }
+
+  async #store(chosen: Map<string, number>): Promise<void> {
+    const path = this.#path
+    const bytes = Buffer.from(`${JSON.stringify(Object.fromEntries(chosen))}\n`)
+    if (path !== undefined) await onDisk(path, () => replaceFile(path, bytes, 0o600))
+    this.#chosen = chosen
+  }
+
+  async #claim(port: number): Promise<boolean> {
+    if (process.platform !== 'linux') return true
+    // `once` reports an error of `listen`. Later errors concern connections, which a claim does not need.
+    const claim = createServer(socket => socket.destroy()).on('error', () => undefined)
+    const isOwn = await once(claim.unref().listen(`\0instar-port-${port}`), 'listening').then(
+      () => true,
+      () => false
+    )
+    if (isOwn) this.#claims.push(claim)
+    return isOwn
+  }
+}
+
+/** Checks that these ports are free, so that another server cannot be mistaken for the program. @throws InstarError ProcessNotStarted */
+export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<void> {
+  for (const endpoint of endpoints) {
+    const cause = await whyNotFree(endpoint)
+    if (cause === undefined) continue
+    const change = `\`instar service endpoint ${isDirect(endpoint) ? 'bind' : 'pin'} ${endpoint.name} <port>\``
+    const remedy =
+      errorCodeOf(cause) === 'EADDRINUSE' ? `Stop the process that has it, or run ${change}` : `Run ${change}`
+    throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}. ${remedy}.`, {
+      cause
+    })
+  }
+}
+
+/** Warns of each endpoint that should be on loopback only, and at which the running program listens on all addresses. */
+export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Promise<string[]> {
+  const warnings = []
+  for (const { name, kind, host, port, inside } of endpoints) {
+    if (inside !== undefined || host !== loopback) continue
+    const protocol = kind === 'udp' ? 'udp' : 'tcp'
+    // Other systems have no such tables.
+    const tables = await Promise.all(
+      ['', '6'].map(v => readFile(`/proc/net/${protocol}${v}`, 'latin1').catch(() => ''))
+    )
+    const line = new RegExp(`: 0+:0*${port.toString(16)} 0+:0000 ${kind === 'udp' ? '07' : '0A'} `, 'i')
+    if (tables.some(table => line.test(table)))
+      warnings.push(
+        `The program listens on port ${port} at all addresses, so other machines can reach it past the peer. A later release can get another port, so let your firewall block all ports that callers do not need. Or ask the authors to listen on {${name}.host} or to set \`privateNetwork\`.`
+      )
+  }
+  return warnings
+}
+
+/** Returns the error that a server would get at this address, or undefined if the address is free. */
+export function whyNotFree({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
+  return kind === 'udp' ? tryUdp(host, port) : tryTcp(host, port)
+}
+
+function tryTcp(host: string, port: number): Promise<unknown> {
+  const server = createServer(socket => socket.destroy())
+  return new Promise(resolve => server.on('error', resolve).listen(port, host, () => server.close(resolve)))
+}
+
+function tryUdp(host: string, port: number): Promise<unknown> {
+  const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
+  return new Promise(resolve => {
+    const end = (error?: Error): void => void socket.close(() => resolve(error))
+    socket.on('error', end).bind(port, host, end)
+  })
+}
+
+/** Returns the ports to try, in order. If this machine's ephemeral range covers the usual ports, others come first. */
+function candidatesAt(nowMs: number): number[] {
+  const [low = 0, high = 0] = readProc('sys/net/ipv4/ip_local_port_range').split(/\s+/).map(Number)
+  const turned = (first: number, count: number): number[] =>
+    Array.from({ length: count }, (_, i) => first + ((Math.floor(nowMs / msPerPort) + i) % count))
+  const usual = turned(portFirst, portsCount)
+  const all = [...usual, ...turned(high + 1, 65_535 - high), ...turned(1024, low - 1024)]
+  return [...all.filter(port => port < low || port > high), ...usual]
+}

@@ -1,0 +1,194 @@
+// Carries connections and datagrams between the machine and a private network (program-network.ts).
+
+import { createSocket, type Socket as UdpSocket } from 'node:dgram'
+import { readFileSync } from 'node:fs'
+import { connect, isIP, isIPv6, type Server, type Socket } from 'node:net'
+import { hasContainers, type ProgramPlan } from '@instar/core'
+import type { Namespaces } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { databaseServersOf } from '../databases/database-watch.js'
+import type { MemberSource } from '../launch/member-view.js'
+import { loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
+
+/** Says which doors a network needs. */
+export interface DoorsJob {
+  readonly program: ProgramPlan
+  readonly values: ConfigValues
+  readonly endpoints: () => Promise<readonly BoundEndpoint[]>
+  readonly members?: Pick<MemberSource, 'addresses'> | undefined
+}
+
+const doorsEveryMs = 1000
+/** A program must not use up the peer's open files. */
+const socketsPerDoorMax = 1024
+const dnsPort = 53
+const dnsAnswerMs = 10_000
+
+/** Returns the lines of the machine's /etc/hosts, each as an address and its names. */
+export function hostLines(): string[][] {
+  const lines = readOrEmpty('/etc/hosts').split('\n')
+  return lines.map(line => line.replace(/#.*/, '').trim().split(/\s+/)).filter(words => words.length > 1)
+}
+
+/** Reads a file of the machine that describes its network. */
+export function readOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch {
+    // A machine without a network may lack the file.
+    return ''
+  }
+}
+
+/** Keeps the doors of one network up to date. Members join, and a machine gets its resolver only once it is online. */
+export class Doors {
+  readonly #job: DoorsJob
+  readonly #namespaces: Namespaces
+  readonly #bridge: string | undefined
+  readonly #open = new Map<string, Server | UdpSocket>()
+  #databases: readonly Address[] = []
+  #ownPorts: readonly number[] = []
+  #resolverText = ''
+  #timer: NodeJS.Timeout | undefined
+  #isClosed = false
+
+  /** @param bridge the address of a network that has a bridge. Its only door leads to the resolver */
+  constructor(job: DoorsJob, namespaces: Namespaces, bridge?: string) {
+    this.#bridge = bridge
+    this.#job = job
+    this.#namespaces = namespaces
+  }
+
+  async open(): Promise<void> {
+    const { program, values, endpoints } = this.#job
+    const hosts = [[loopback, 'localhost'], ...hostLines()]
+    this.#databases = databaseServersOf(program, values).flatMap(({ host, port }) =>
+      (isIP(host) === 0 ? hosts.filter(words => words.includes(host)) : [[host]]).map(([ip = '']) => ({
+        host: ip,
+        port
+      }))
+    )
+    this.#ownPorts = (await endpoints()).map(portInside)
+    await this.#update()
+  }
+
+  close(): void {
+    this.#isClosed = true
+    clearTimeout(this.#timer)
+    for (const door of this.#open.values()) door.close()
+    this.#open.clear()
+  }
+
+  async #update(): Promise<void> {
+    const text = readOrEmpty('/etc/resolv.conf')
+    if (text !== this.#resolverText) this.#namespaces.write('resolv.conf', text)
+    this.#resolverText = text
+    const resolvers = (text.match(/(?<=^nameserver\s+)\S+/gm) ?? [loopback]).map(host => ({ host, port: dnsPort }))
+    // A door would keep the program from listening on that port at all addresses. So containers ask their bridge for names.
+    const isPossible = ({ host, port }: Address): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
+    const [network, bridge] = [this.#namespaces, this.#bridge]
+    const asked = bridge ? resolvers.slice(0, 1) : hasContainers(this.#job.program) ? [] : resolvers.filter(isPossible)
+    const servers = bridge ? [] : [...this.#databases, ...(this.#job.members?.addresses() ?? [])].filter(isPossible)
+    const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
+    for (const { host, port } of [...servers, ...asked])
+      wanted.set(`tcp ${host} ${port}`, () =>
+        listenInside(network, { host: bridge ?? host, port }, () => Promise.resolve(connect(port, host)))
+      )
+    for (const each of asked) {
+      const open = () => Promise.resolve(createSocket(isIPv6(each.host) ? 'udp6' : 'udp4'))
+      wanted.set(`udp ${each.host}`, async () =>
+        relayDatagrams(await network.bind(bridge ?? each.host, dnsPort), open, each, dnsAnswerMs)
+      )
+    }
+    for (const [key, door] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) door.close()
+    for (const [key, make] of wanted) {
+      // If the program itself has taken the address, the next round tries again.
+      const door = this.#open.has(key) ? undefined : await make().catch(() => undefined)
+      if (door !== undefined) this.#open.set(key, door)
+    }
+    if (this.#isClosed) this.close()
+    else this.#later()
+  }
+
+  #later(): void {
+    this.#timer = setTimeout(
+      () => void this.#update().catch(() => this.#isClosed || this.#later()),
+      doorsEveryMs
+    ).unref()
+  }
+}
+
+function isLoopback(host: string): boolean {
+  return isIP(host) !== 0 && (host.startsWith('127.') || host === '::1')
+}
+
+/** Passes each connection of a server on to a connection of `reach`. */
+export function relay(server: Server, reach: () => Promise<Socket>): Server {
+  // An error of a listening server concerns only one connection.
+  server.on('error', () => undefined)
+  return server.on('connection', caller => {
+    Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
+    void reach().then(
+      target => {
+        Object.assign(target, { allowHalfOpen: true }).on('error', () => caller.resetAndDestroy())
+        if (caller.destroyed) return void target.destroy()
+        caller.on('error', () => target.destroy())
+        caller.setNoDelay().pipe(target.setNoDelay()).pipe(caller)
+      },
+      () => caller.destroy()
+    )
+  })
+}
+
+/** Listens inside, and passes each connection on. */
+export async function listenInside(
+  network: Namespaces,
+  { host, port }: Address,
+  reach: () => Promise<Socket>
+): Promise<Server> {
+  return relay(Object.assign(await network.listen(host, port), { maxConnections: socketsPerDoorMax }), reach)
+}
+
+/** Passes each datagram on to `target`, and the answers back. Each sender gets a socket of `open`, until it has been quiet for `quietMs`. */
+export function relayDatagrams(
+  door: UdpSocket,
+  open: () => Promise<UdpSocket>,
+  target: Address,
+  quietMs: number
+): UdpSocket {
+  const senders = new Map<string, { readonly socket: Promise<UdpSocket>; readonly timer: NodeJS.Timeout }>()
+  // UDP may lose any datagram.
+  const drop = (): void => undefined
+  const end = (key = ''): void => {
+    clearTimeout(senders.get(key)?.timer)
+    senders
+      .get(key)
+      ?.socket.then(each => each.close())
+      .catch(drop)
+    senders.delete(key)
+  }
+  door.on('error', drop).once('close', () => [...senders.keys()].forEach(key => end(key)))
+  return door.on('message', (datagram, { address, port }) => {
+    const key = `${address} ${port}`
+    if (!senders.has(key)) {
+      if (senders.size >= socketsPerDoorMax) end(senders.keys().next().value)
+      const socket = open().then(async each => {
+        each.on('error', drop).on(
+          'message',
+          answer =>
+            void Promise.resolve()
+              .then(() => door.send(answer, port, address))
+              .catch(drop)
+        )
+        await new Promise<void>(resolve => each.connect(target.port, target.host, resolve))
+        return each
+      })
+      senders.set(key, { socket, timer: setTimeout(end, quietMs, key) })
+    }
+    senders.get(key)?.timer.refresh()
+    senders
+      .get(key)
+      ?.socket.then(each => each.send(datagram))
+      .catch(drop)
+  })
+}

@@ -1,0 +1,127 @@
+// The commands of `instar exec`. They join the program's processes. If the program is down, they get a network and roots of their own, with
+// the processes on which they depend. The program then cannot start until they end.
+
+import { addAbortListener } from 'node:events'
+import { constants } from 'node:os'
+import {
+  closing,
+  InstarError,
+  processesOf,
+  withDependencies,
+  type HostPlan,
+  type ProcessPlan,
+  type ProgramPlan
+} from '@instar/core'
+import { resizeTerminal, type RunningCommand, type TerminalSize } from '@instar/sandbox'
+import type { ProgramJob } from '../launch/program-commands.js'
+import { ProgramProcesses } from './program-processes.js'
+import type { ProgramRunner } from './program-runner.js'
+import { StateRecord, type RecordPlace } from '../switch/state-record.js'
+import { jobOf } from '../switch/switch-steps.js'
+
+/** A command of the operator. */
+export interface ExecRequest {
+  /** Default: the main process. */
+  readonly process?: string | undefined
+  readonly command: readonly string[]
+  readonly terminal?: TerminalSize | undefined
+}
+
+/** A command that runs. The caller must read both output streams to their end, or destroy them. */
+export interface Exec extends Pick<RunningCommand, 'streams'> {
+  readonly resize: (size: TerminalSize) => void
+  /** `message` is set if the peer has ended the command. Never rejects. */
+  readonly exited: Promise<{ readonly code: number; readonly message?: string | undefined }>
+}
+
+interface Surroundings extends Omit<RecordPlace, 'stateDirectory'> {
+  readonly runner: ProgramRunner
+  readonly host: { readonly close: () => Promise<void> }
+  readonly config: () => ProgramJob['values']
+  readonly dataProblem?: () => string | undefined
+}
+
+/** How long an interrupted command may clean up. */
+const cleanUpMs = 2000
+
+/** Prepares the files of a program that is down. @throws InstarError */
+export async function enterForExec(
+  { runner, host, config, dataProblem, network, tables }: Surroundings,
+  plan: HostPlan | undefined,
+  signal: AbortSignal
+): Promise<ProgramJob> {
+  const problem = dataProblem?.()
+  if (plan === undefined || problem !== undefined)
+    throw new InstarError('BadInput', problem ?? 'This peer has no program that takes commands: see `instar status`.')
+  const job = jobOf({ runner, plan, values: config(), signal }, plan.object)
+  await host.close()
+  const record = await StateRecord.open({ stateDirectory: job.stateDirectory, network, tables, plan, signal })
+  const { current, spaces } = await closing(record, ({ meta }) => Promise.resolve(meta))
+  if (current !== job.version)
+    throw new InstarError('Stopped', 'The data is between two versions: see `instar status`.')
+  await runner.prepare(plan, job)
+  await runner.enterWithDatabases(job, spaces.object)
+  return job
+}
+
+/** Returns the process with this name, or else the main one. @throws InstarError BadInput */
+export function findProcess(program: ProgramPlan, name: string | undefined): ProcessPlan {
+  const all = processesOf(program)
+  const found = all.find(each => (name === undefined ? each.isMain : each.name === name))
+  if (found !== undefined) return found
+  throw new InstarError(
+    'BadInput',
+    `The program has no process ${name}: choose from ${all.map(each => each.name).join(', ')}.`
+  )
+}
+
+/** Runs the operator's commands for one runner. Call one method at a time, and none during a switch. */
+export class Execs {
+  /** The number of commands that run. */
+  count = 0
+  readonly #runner: ProgramRunner
+  #own: { readonly job: ProgramJob; readonly processes: ProgramProcesses } | undefined
+
+  constructor(runner: ProgramRunner) {
+    this.#runner = runner
+  }
+
+  /** The version whose files the commands use while its program is down. */
+  get blockedVersion(): number | undefined {
+    return this.#own?.job.version
+  }
+
+  /** Starts a command, which `signal` ends. @param enter prepares the files of a program that is down @throws InstarError */
+  async start(request: ExecRequest, signal: AbortSignal, enter: () => Promise<ProgramJob>): Promise<Exec> {
+    const { started } = this.#runner
+    const { job, processes } = started ?? (this.#own ??= await openFor(await enter()))
+    const process = findProcess(job.program, request.process)
+    const needed = withDependencies([process], processesOf(job.program)).filter(each => each !== process)
+    if (started === undefined) await processes.start(job, undefined, needed)
+    signal.throwIfAborted()
+    const end = new AbortController()
+    const command = await processes.exec({ ...job, process }, request.command, request.terminal, end)
+    const killing = addAbortListener(signal, () => void (request.terminal ? command.kill() : command.stop(cleanUpMs)))
+    this.count++
+    const exited = command.exited.then(exit => {
+      this.count--
+      killing[Symbol.dispose]()
+      const message = end.signal.aborted
+        ? `The peer has ended the command, because ${String(end.signal.reason)}.`
+        : undefined
+      return { code: exit.code ?? 128 + constants.signals[exit.signal ?? 'SIGKILL'], message }
+    })
+    return { streams: command.streams, exited, resize: size => resizeTerminal(command.pid, size) }
+  }
+
+  /** Kills all commands, and frees the files for the program. */
+  async end(why: string): Promise<void> {
+    await (this.#own ?? this.#runner.started)?.processes.endExecs(why)
+    await this.#own?.processes.stop()
+    this.#own = undefined
+  }
+}
+
+async function openFor(job: ProgramJob) {
+  return { job, processes: await ProgramProcesses.open(job) }
+}

@@ -1,0 +1,498 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import {
+  bundlesOfProgram,
+  CallError,
+  defined,
+  invariant,
+  isDirect,
+  mainEndpoint,
+  mainProcessOf,
+  processesOf,
+  programsOfPlan,
+  readyCheckMs,
+  requiredConfigOf,
+  type HostPlan,
+  type ObjectPlan,
+  type ProgramPlan
+} from '@instar/core'
+import type { ServiceExit } from '@instar/driver'
+import { stateError } from '@instar/simulator-runtime/host'
+import { configOf } from '../launch/command-line.js'
+import { Databases, runAfterRestore } from '../databases/databases.js'
+import { isOccupant, occupy, occupyAll, type Occupation } from '../files/data-folder.js'
+import { assertParts, recordParts } from '../files/state-parts.js'
+import { assertFree, hasSecondPorts, loopback, Ports, type BoundEndpoint } from '../network/ports.js'
+import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
+import { commandOf, runMigrations, type Migration } from '../switch/migrations.js'
+import { ProgramGate } from '../network/program-gate.js'
+import { assertNetworkPossible } from '../network/program-network.js'
+import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
+import type { Watchdog } from './program-watchdog.js'
+import type { Unready } from './readiness.js'
+
+/** A time in which all processes of a program run. */
+export interface RunningProgram {
+  readonly job: ProgramJob
+  readonly processes: ProgramProcesses
+  /** The port at which a host reaches the main endpoint. */
+  readonly port: number | undefined
+  /** Aborts when a process has ended, or is being stopped. */
+  readonly over: AbortSignal
+}
+
+interface Current extends RunningProgram {
+  readonly key: string
+  readonly end: () => void
+  /** Aborts when the next release has taken over. The watchdog then leaves this one alone. */
+  readonly replaced: AbortController
+}
+
+type Starting = Pick<Current, 'key' | 'processes' | 'replaced'>
+
+/** The next release, while the current one still serves. */
+interface Beside {
+  /** The state of the current release. */
+  readonly currentSpace: string
+  ready?: Current
+}
+
+/** A release that takes no new callers, and ends when its running work has ended. */
+interface Leaving extends Leave {
+  readonly processes: ProgramProcesses
+  readonly hurry: AbortController
+  readonly gone: Promise<void>
+}
+
+/** How long a leaving release may go on, and whether it also waits for its `settled` check. */
+interface Leave {
+  readonly limitMs: number
+  readonly mustSettle: boolean
+}
+
+const settledEveryMs = 1000
+
+/**
+ * Starts and stops the program of one state directory, which is the real one or a rehearsal's copy. Call one method at a time.
+ *
+ * During an overlap, a second release runs: first the next one *beside* the current one, and after `handOver` the *leaving* one. Only the
+ * current release takes new callers, is checked, and can crash.
+ */
+export class ProgramRunner {
+  readonly gate = new ProgramGate()
+  readonly place: ProgramPlace
+  /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
+  onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
+  /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
+  onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
+  /** Runs when the leaving release has ended. */
+  onLeft: (() => void) | undefined
+  /** Set while a rehearsal uses the unfinished snapshots of this version. */
+  rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
+  readonly #ports: Ports
+  readonly #watchdog: Watchdog | undefined
+  /** The verified folders of bundles. They are not verified again while calls wait. */
+  readonly #folders = new Map<string, string>()
+  #current: Current | undefined
+  #beside: Beside | undefined
+  #leaving: Leaving | undefined
+  /** The plan whose callers were let through last. */
+  #released: HostPlan | undefined
+  /** In a rehearsal: whether the copy is ready for commands. */
+  #isEntered = false
+
+  constructor(place: ProgramPlace, watchdog?: Watchdog, ports = new Ports()) {
+    this.place = place
+    this.#watchdog = watchdog
+    this.#ports = ports
+  }
+
+  /** The program that was started last, unless the peer has stopped it. It may have ended by itself. */
+  get started(): RunningProgram | undefined {
+    return this.#current
+  }
+
+  /** The program that runs now. */
+  get running(): RunningProgram | undefined {
+    return this.#current?.over.aborted === false ? this.#current : undefined
+  }
+
+  /** A sentence for the status, while the release before an overlap still runs. */
+  get leavingWords(): string | undefined {
+    const jobs = this.#leaving?.processes.runs.flatMap(each => (each.over.aborted ? [] : each.job)) ?? []
+    const names = jobs.map(each => each.process.name).join(', ')
+    return (
+      jobs[0] && `Version ${jobs[0].version} still finishes its open requests and work, with these processes: ${names}.`
+    )
+  }
+
+  /** Whether any process of the program still runs. */
+  get hasSurvivors(): boolean {
+    return this.#current?.processes.runs.some(each => !each.over.aborted) === true
+  }
+
+  /** Whether all processes run to which the peer passes callers. */
+  get takesCalls(): boolean {
+    return (
+      this.hasSurvivors && this.#current?.processes.runs.some(each => each.over.aborted && isCalled(each)) === false
+    )
+  }
+
+  /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
+  forRehearsal(
+    stateDirectory: string,
+    overrides: Pick<ProgramPlace, 'onFailed' | 'databaseCopies' | 'overlays'> = {}
+  ): ProgramRunner {
+    const { stateDirectory: copyOf, volumes } = this.place
+    const copy = { stateDirectory, copyOf, volumes: volumes?.forRehearsal() }
+    const onlyReal = { databases: undefined, parts: undefined, databaseWatch: undefined }
+    return new ProgramRunner({ ...this.place, ...overrides, ...copy, ...onlyReal }, undefined, this.#ports)
+  }
+
+  /** Describes the commands of one version, with the limits of a plan. */
+  jobOf(
+    { version, program }: Pick<ObjectPlan, 'version'> & { readonly program: ProgramPlan },
+    { limits, values, signal }: Pick<ProgramJob, 'limits' | 'values' | 'signal'>
+  ): ProgramJob {
+    const { place } = this
+    const folderOf = async (bundle: string): Promise<string> => this.#folders.get(bundle) ?? place.folderOf(bundle)
+    const endpoints = this.#endpointsOf({ program, values }, false)
+    const config = configOf(program, values)
+    return {
+      ...place,
+      version,
+      program,
+      process: mainProcessOf(program),
+      limits,
+      values,
+      signal,
+      config,
+      endpoints,
+      folderOf
+    }
+  }
+
+  #endpointsOf(
+    { program, values }: Pick<ProgramJob, 'program' | 'values'>,
+    isSecond: boolean
+  ): ProgramJob['endpoints'] {
+    return async () => {
+      const bound = await this.#ports.bind(program, values, isSecond)
+      // The network of a rehearsal has no other address.
+      return this.place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
+    }
+  }
+
+  /** Verifies the files of a plan, and checks the new ports of `job`, while the running program still serves. */
+  async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
+    for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
+      this.#folders.set(bundle, await this.place.folderOf(bundle))
+    // The running program is not stopped for one that this machine cannot start.
+    if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
+    await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
+    await this.running?.processes.remember()
+    if (this.running === undefined || job.copyOf !== undefined) return
+    const own = [this.running, this.#leaving]
+      .flatMap(each => each?.processes.endpoints ?? [])
+      .flatMap(({ port, binding }) => [port, binding?.port])
+    await assertFree((await job.endpoints()).filter(each => !own.includes(each.port)))
+  }
+
+  /**
+   * Whether the program runs exactly as `job` would start it. If so, the listeners get the present bindings, and the processes that have
+   * ended start again. So do those that read a changed value, and those in `restarts`.
+   *
+   * @param beforeStop runs before any process stops
+   * @throws InstarError if such a process does not get ready. The others keep running
+   */
+  async keeps(
+    wanted: ProgramJob,
+    restarts: readonly string[] = [],
+    beforeStop?: () => Promise<void>
+  ): Promise<boolean> {
+    const current = this.#current
+    if (!this.hasSurvivors || current?.job.version !== wanted.version) return false
+    const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(current.processes.endpoints)) }
+    if (current.key !== (await keyOf(job))) return false
+    const names = [...restarts, ...current.processes.outdatedBy(job).map(each => each.name)]
+    const stale = processesOf(job.program).filter(each => names.includes(each.name))
+    if (stale.length === processesOf(job.program).length) return false
+    await this.onEndpoints?.(job.program, await job.endpoints())
+    if (stale.length > 0) {
+      await beforeStop?.()
+      current.end()
+      current.processes.resume()
+      await this.gate.drain(job.limits.drainMs)
+      await current.processes.dismiss(stale)
+    }
+    if (!current.over.aborted) return true
+    try {
+      this.#current = await this.#startProcesses(job, current, true)
+    } catch (thrown) {
+      if (this.#released !== undefined) this.release(this.#released)
+      throw thrown
+    }
+    return true
+  }
+
+  /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. Releases that overlap use none of those files. */
+  async occupy(occupation: Occupation, signal: AbortSignal): Promise<void> {
+    const { stateDirectory, volumes, parts } = this.place
+    if (isOccupant(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
+    try {
+      if (parts !== undefined) assertParts(parts, occupation.space)
+      if (this.#beside === undefined) await this.stop()
+      await occupyAll([
+        () => occupy(stateDirectory, occupation, signal),
+        async () => volumes?.restore(occupation, signal)
+      ])
+    } catch (thrown) {
+      throw stateError(thrown, stateDirectory)
+    }
+  }
+
+  /** Prepares the files of a state for the commands of `job`. No program may run. @param isLeft if the state only gets its snapshot */
+  async enter(job: ProgramJob, space: string, isLeft = false): Promise<void> {
+    await this.occupy({ space }, job.signal)
+    await enterVolumes(job, space)
+    if (!isLeft) await job.containers?.enter(job)
+    // From here on, all calls to members come from this version.
+    if (job.copyOf === undefined) await job.members?.follow(job.version)
+    // A rehearsal's copy counts as restored data.
+    if (job.copyOf !== undefined && !this.#isEntered) await withinLimit(job, runAfterRestore)
+    this.#isEntered = true
+  }
+
+  /** Starts the program on a state, and waits until it is ready. Callers wait until `release`. @throws InstarError */
+  async start(job: ProgramJob, space: string): Promise<RunningProgram> {
+    this.gate.hold()
+    await this.stop()
+    await this.onEndpoints?.(job.program, await job.endpoints())
+    await this.enterWithDatabases(job, space)
+    return (this.#current = await this.#launch(job, true))
+  }
+
+  /** Runs migrations on a state without a snapshot. @throws InstarError */
+  async migrate(job: ProgramJob, space: string, migrations: readonly Migration[]): Promise<void> {
+    if (migrations.length === 0) return
+    await this.stop()
+    await this.enterWithDatabases(job, space)
+    await withinLimit(job, ({ signal }) => runMigrations(migrations, signal))
+  }
+
+  /**
+   * Starts the next release on the other ports, and waits until it is ready. The current release keeps serving. Call `handOver` or
+   * `stopBeside` in the end, also after a failure.
+   *
+   * @param spaces the state of the current release, and the one that the roots of the next release get
+   * @param isUpgrade whether its `onUpgrade` runs first
+   * @throws InstarError
+   */
+  async startBeside(
+    next: ProgramJob,
+    spaces: { readonly current: string; readonly next: string },
+    isUpgrade: boolean
+  ): Promise<void> {
+    await this.endLeaving()
+    const current = this.#current
+    invariant(current !== undefined, 'only a program that was started can overlap')
+    const { volumes } = this.place
+    const job = { ...next, isUpgrade, endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints)) }
+    const beside: Beside = (this.#beside = { currentSpace: spaces.current })
+    volumes?.spare(current.job.program)
+    await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
+    await enterVolumes(job, spaces.next)
+    if (isUpgrade) await withinLimit(job, ({ signal }) => runMigrations(commandOf(job, 'onUpgrade'), signal))
+    beside.ready = await this.#launch(job, false)
+    volumes?.spare(current.job.program, job.program)
+    await beside.ready.processes.assertAllRun()
+  }
+
+  /** Brings the files and the databases to the state on which the release from `startBeside` will serve. */
+  async enterBeside(space: string): Promise<void> {
+    invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
+    const job = withoutSignal(this.#beside.ready.job)
+    await job.volumes?.passRoots(job.program, space)
+    await this.enterWithDatabases(job, space)
+  }
+
+  /** Makes the release from `startBeside` the current one. New callers wait until `release`. The old release ends in the background. */
+  async handOver(leave: Leave): Promise<void> {
+    const [old, next] = [this.#current, this.#beside?.ready]
+    invariant(old !== undefined && next !== undefined, 'two releases run')
+    await this.onEndpoints?.(next.job.program, next.processes.endpoints)
+    this.gate.handOver()
+    this.#current = next
+    this.#beside = undefined
+    old.replaced.abort()
+    old.end()
+    old.processes.resume()
+    this.place.volumes?.spare(old.job.program)
+    for (const process of next.processes.runs) this.#watch(process, next)
+    const hurry = new AbortController()
+    this.#leaving = { ...leave, processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
+  }
+
+  async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
+    const untilMs = performance.now() + limitMs
+    // With a `settled` check, the authors say that the workers must finish their jobs.
+    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.dismiss(workers))
+    await this.gate.awaitLeaving(limitMs, hurry)
+    // The last requests may have begun a job.
+    while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
+      if ((await checkLeaving(processes, hurry)) === undefined) break
+      await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
+    }
+    await Promise.all([this.gate.drainLeaving(job.limits.drainMs), dismissing])
+    await processes.stop()
+    this.#leaving = undefined
+    this.place.volumes?.spare()
+    this.onLeft?.()
+  }
+
+  /** Ends the last requests of the leaving release, if there is one, and waits until its processes have exited. */
+  async endLeaving(): Promise<void> {
+    this.#leaving?.hurry.abort()
+    await this.#leaving?.gone
+  }
+
+  /** Stops the release from `startBeside`, if there is one. It has had no callers. */
+  async stopBeside(): Promise<void> {
+    const beside = this.#beside
+    if (beside === undefined) return
+    this.#beside = undefined
+    await beside.ready?.processes.stop()
+    const job = this.#current?.job
+    this.place.volumes?.spare(job?.program)
+    // This undoes what the start has written into its roots. After a failure, the next start of any release does that.
+    if (job !== undefined) await enterVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
+    this.place.volumes?.spare()
+  }
+
+  /** Like `enter`, and also brings the own databases to the state. */
+  async enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
+    await this.enter(job, space)
+    await withinLimit(job, async limited => databasesOf(limited)?.enter(space))
+    if (job.parts !== undefined) await recordParts(job.parts)
+  }
+
+  async #launch(job: ProgramJob, isWatched: boolean): Promise<Current> {
+    const key = await keyOf(job)
+    void job.databaseWatch?.beforeStart(job.program)
+    const processes = await ProgramProcesses.open(job)
+    const starting = { key, processes, replaced: new AbortController() }
+    return this.#startProcesses(job, starting, isWatched).catch(async (thrown: unknown) => {
+      await processes.stop()
+      throw thrown
+    })
+  }
+
+  async #startProcesses(job: ProgramJob, starting: Starting, isWatched: boolean): Promise<Current> {
+    const { processes } = starting
+    await processes.start(job, isWatched ? process => this.#watch(process, starting) : undefined)
+    const over = new AbortController()
+    const end = (): void => over.abort()
+    for (const process of processes.runs)
+      if (process.over.aborted) end()
+      else process.over.addEventListener('abort', end, { signal: over.signal })
+    const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpoint)?.port
+    return { ...starting, job, port, over: over.signal, end }
+  }
+
+  #watch(process: ReadyProcess, { processes, replaced }: Starting): void {
+    const { job, endpoints, over, fail } = process
+    const { version, program } = job
+    if (isCalled(process)) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
+    const named = defined({ process: nameOf(job) })
+    const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
+    void process.ended.then(
+      cause =>
+        process.isDismissed ??
+        this.onEnded?.({ cause, ...named, crash: { isFirstStart: process.isFirstStart() } }, isMissing)
+    )
+    const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
+    const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
+    const check = (): Promise<Unready | undefined> => processes.checkAlone(process)
+    void this.#watchdog?.watch({ ...watched, answers, check }, AbortSignal.any([over, replaced.signal]))
+  }
+
+  /** Lets the waiting requests through to the running program. */
+  release(plan: HostPlan): void {
+    const { object, past, future } = (this.#released = plan)
+    // An interceptor must see all calls, so they go through its host.
+    const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
+    const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
+    if (passed === undefined || !this.takesCalls) return
+    this.gate.open({ revision: object.revision, ports: new Map(passed.map(({ name, port }) => [name, port])) })
+  }
+
+  /** Holds new requests, lets the running ones end, and waits until all processes of the program have exited. */
+  async stop(): Promise<void> {
+    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.endLeaving()])
+  }
+
+  async #stopCurrent(): Promise<void> {
+    const current = this.#current
+    if (current === undefined) return
+    this.#current = undefined
+    current.end()
+    current.processes.resume()
+    await this.gate.drain(current.job.limits.drainMs)
+    await current.processes.stop()
+  }
+
+  /**
+   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. The `settled` check also asks
+   * the leaving release, because the next switch would end its work.
+   *
+   * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
+   */
+  async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
+    const leaving = name === 'settled' ? this.#leaving : undefined
+    const busy = leaving?.mustSettle === true ? await checkLeaving(leaving.processes, leaving.hurry.signal) : undefined
+    if (busy !== undefined) return { ...busy, words: `the previous release still runs, and ${busy.words}` }
+    const { running } = this
+    if (running !== undefined && canAnswer(running)) {
+      if (name !== 'ready' && running.job.program[name] === undefined) return undefined
+      const unready = await running.processes.check(name, timeoutMs, running.over)
+      if (canAnswer(running)) return unready
+    }
+    throw new CallError('Upgrading', { message: 'the program does not run now' })
+  }
+}
+
+/** Returns the plan for a host whose calls go to a running program. */
+export function withPort(plan: HostPlan, program: RunningProgram | undefined): HostPlan {
+  return { ...plan, object: { ...plan.object, ...defined({ port: program?.port }) } }
+}
+
+/** Returns the own databases of a job. A rehearsal has none. */
+export function databasesOf(job: ProgramJob): Databases | undefined {
+  return job.databases === undefined ? undefined : new Databases(job.databases, job)
+}
+
+/** Runs the `settled` check of a leaving release. A check that cannot run is no reason to wait. */
+async function checkLeaving(processes: ProgramProcesses, hurry: AbortSignal): Promise<Unready | undefined> {
+  const busy = await processes.check('settled', readyCheckMs, hurry).catch(() => undefined)
+  return hurry.aborted || processes.runs.some(each => each.over.aborted) ? undefined : busy
+}
+
+/** The signal of a running program's job belongs to the switch that has started it. */
+function withoutSignal(job: ProgramJob): ProgramJob {
+  return { ...job, signal: new AbortController().signal }
+}
+
+function canAnswer({ processes, over }: RunningProgram): boolean {
+  return !processes.isSuspended && !over.aborted
+}
+
+/** Whether the peer passes callers to a process. They must then wait while it is down. */
+function isCalled({ endpoints }: ReadyProcess): boolean {
+  return endpoints.some(each => !isDirect(each))
+}
+
+/** Describes what all processes share. If the key changes, the whole program must restart. */
+async function keyOf({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
+  const addresses = (await endpoints()).map(({ host, port }) => [host, port])
+  const config = requiredConfigOf({ ...program, config: [] }).map(name => values[name])
+  return JSON.stringify([version, program, addresses, volumes?.bindingsOf(program), config])
+}

@@ -1,0 +1,218 @@
+// The health check of a program and its endpoints. The start, the rehearsal, the trial's default probe and the watchdog all use it.
+
+import { addAbortListener, once } from 'node:events'
+import { get, type IncomingMessage } from 'node:http'
+import { connect, type Socket } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
+import {
+  errorCodeOf,
+  InstarError,
+  mainEndpoint,
+  messageOf,
+  raiseWords,
+  readyCheckMs,
+  unlessAborted,
+  type ProgramPlan
+} from '@instar/core'
+import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
+import { askGrpcHealth } from '@instar/simulator-runtime/host'
+import { loopback, portInside, type BoundEndpoint } from '../network/ports.js'
+
+interface Checked extends BoundEndpoint {
+  /** Connects to the port if it lies in a private network. */
+  readonly connect?: ((endpoint: BoundEndpoint) => Promise<Socket>) | undefined
+}
+
+/** The `ready` check of one running program. */
+export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
+  /** The name of the check in messages. Default: `ready`. */
+  readonly name?: string
+  /** The least time that each check gets, if the operator has raised the limits. */
+  readonly checkMs?: number | undefined
+  /** The checks of images give up by themselves. So a command that fails only after this time counts as unanswered. */
+  readonly givesUpMs?: number | undefined
+  readonly endpoints: readonly Checked[]
+  /** Lists the open ports. With it, the peer makes no empty TCP connections, for which MariaDB and sshd ban a caller that is not local. */
+  readonly ports?: (() => Promise<readonly number[]>) | undefined
+  /** Starts a command with the program's folder, placeholders and environment. */
+  readonly launch: (words: readonly string[]) => Promise<RunningCommand>
+}
+
+/** The result of a check that has failed. */
+export interface Unready {
+  readonly words: string
+  /** True if the program gave no answer at all. False if it answered that it is not ready. */
+  readonly isSilent: boolean
+  /** The status of an HTTP answer. */
+  readonly status?: number
+  /** The process that has failed the check, if the program has several. */
+  readonly process?: string | undefined
+}
+
+/** The whole answer of gRPC's health service for the state SERVING: its only field, with the value 1. */
+const serving = Buffer.from([0x08, 0x01])
+const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }
+const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
+
+/**
+ * Runs the checks of a program once, and returns the first failure. A check counts as unanswered after `timeoutMs`, or if `signal` aborts.
+ *
+ * @throws InstarError ProcessNotStarted if the peer could not run the check, for example because it has too many open files
+ */
+export async function checkReady(
+  check: ReadyCheck,
+  timeoutMs: number,
+  signal: AbortSignal
+): Promise<Unready | undefined> {
+  const limitMs = Math.max(timeoutMs, check.checkMs ?? 0)
+  for (const step of stepsOf(check)) {
+    const over = new AbortController()
+    const timer = setTimeout(() => over.abort('late'), limitMs)
+    const following = addAbortListener(signal, () => over.abort())
+    try {
+      const unready = await step(over.signal)
+      if (unready === undefined) continue
+      if (!unready.isSilent || over.signal.reason !== 'late') return unready
+      return { ...unready, words: `${unready.words} within ${limitMs} ms ${raiseWords('limitFactor')}` }
+    } finally {
+      clearTimeout(timer)
+      following[Symbol.dispose]()
+    }
+  }
+  return undefined
+}
+
+function* stepsOf({
+  ready,
+  endpoints,
+  launch,
+  ports,
+  givesUpMs = Infinity,
+  name = 'ready'
+}: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
+  for (const endpoint of endpoints) {
+    const checks = endpoint.name === mainEndpoint ? [endpoint.ready, ready] : [endpoint.ready]
+    const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
+    for (const path of paths)
+      yield signal => (path === 'grpc' ? checkGrpc(endpoint, signal) : checkPath(endpoint, path, signal))
+    if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal, ports)
+  }
+  // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
+  for (const { ready: words, name: owner } of endpoints)
+    if (Array.isArray(words))
+      yield async signal => checkCommand(`the check of its endpoint ${owner}`, await launch(words), givesUpMs, signal)
+  if (Array.isArray(ready))
+    yield async signal => checkCommand(`its \`${name}\` command`, await launch(ready), givesUpMs, signal)
+}
+
+/** Repeats the check until it passes, and then returns undefined. If `signal` aborts first, returns the last result. */
+export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promise<Unready | undefined> {
+  const begun = performance.now()
+  let last: Unready | undefined
+  do {
+    const unready = await checkReady(check, readyCheckMs, signal)
+    if (unready === undefined) return undefined
+    // An answer explains more than the silence of a check that was cut short.
+    if (last === undefined || !signal.aborted) last = unready
+    // Callers are waiting. A closed port costs little to ask, so its polls add only 1 % to the program's start time. Others add 5 %.
+    const waitedMs = performance.now() - begun
+    await delay(Math.min(250, unready.isSilent ? 2 + waitedMs / 100 : 5 + waitedMs / 20))
+  } while (!signal.aborted)
+  return last
+}
+
+/** Whether the main endpoint answers `GET /` with the status 503. */
+export async function isUnavailable({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
+  const main = endpoints.filter(each => each.name === mainEndpoint && each.kind === 'http' && each.ready === undefined)
+  return (await checkReady({ endpoints: main, ready: '/', launch }, 1000, signal))?.status === 503
+}
+
+async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {
+  const { host, port } = endpoint.inside ?? endpoint
+  const what = `GET ${path} on ${portWords(endpoint)}`
+  try {
+    const socket = await connectTo(endpoint, signal)
+    const request = get({ host: loopbackOf[host] ?? host, port, path, signal, createConnection: () => socket })
+    // `once` reports errors before the response. Later errors do not change its status.
+    request.on('error', () => undefined)
+    const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
+    const { statusCode = 0 } = response.resume()
+    request.setTimeout(readyCheckMs, () => request.destroy())
+    return statusCode < 300
+      ? undefined
+      : { words: `${what} gave the status ${statusCode}`, isSilent: false, status: statusCode }
+  } catch (thrown) {
+    return silence(`${what} gave no answer`, thrown)
+  }
+}
+
+async function checkGrpc(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
+  const what = `gRPC's health service on ${portWords(endpoint)}`
+  try {
+    const { status, message } = await askGrpcHealth(await connectTo(endpoint, signal), {}, signal)
+    if (status !== 'OK') return { words: `${what} gave the status ${status}`, isSilent: false }
+    return message?.equals(serving) === true ? undefined : { words: `${what} did not say SERVING`, isSilent: false }
+  } catch (thrown) {
+    return silence(`${what} gave no answer`, thrown)
+  }
+}
+
+async function checkPort(
+  endpoint: Checked,
+  signal: AbortSignal,
+  ports: ReadyCheck['ports']
+): Promise<Unready | undefined> {
+  try {
+    if (endpoint.kind !== 'http' && (await ports?.())?.includes(portInside(endpoint))) return undefined
+    const socket = await connectTo(endpoint, signal)
+    socket.destroy()
+    return undefined
+  } catch (thrown) {
+    return silence(`${portWords(endpoint)} accepted no connection`, thrown)
+  }
+}
+
+async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket> {
+  const { host, port } = endpoint
+  const connecting = endpoint.connect?.(endpoint)
+  // The port of a frozen program stops accepting connections once its queue is full.
+  void connecting?.then(
+    late => signal.aborted && late.destroy(),
+    () => undefined
+  )
+  const socket =
+    connecting === undefined ? connect(port, loopbackOf[host] ?? host) : await unlessAborted(connecting, signal)
+  socket.on('error', () => undefined)
+  try {
+    if (socket.connecting) await once(socket, 'connect', { signal })
+    return socket
+  } catch (thrown) {
+    socket.destroy()
+    throw thrown
+  }
+}
+
+async function checkCommand(
+  what: string,
+  command: RunningCommand,
+  givesUpMs: number,
+  signal: AbortSignal
+): Promise<Unready | undefined> {
+  const killing = addAbortListener(signal, () => void command.kill())
+  const exit = await command.exited
+  killing[Symbol.dispose]()
+  if (exit.code === 0) return undefined
+  return signal.aborted
+    ? { words: `${what} gave no answer`, isSilent: true }
+    : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: exit.uptimeMs >= givesUpMs }
+}
+
+function portWords(endpoint: Checked): string {
+  const [name, port] = [endpoint.name, portInside(endpoint)]
+  return name === mainEndpoint ? `port ${port}` : `port ${port} (${name})`
+}
+
+function silence(words: string, cause: unknown): Unready {
+  if (!machineFaults.has(errorCodeOf(cause))) return { words, isSilent: true }
+  throw new InstarError('ProcessNotStarted', `The peer cannot check the program: ${messageOf(cause)}.`, { cause })
+}

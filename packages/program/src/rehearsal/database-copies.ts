@@ -1,0 +1,217 @@
+// A rehearsal gets a copy of each own PostgreSQL database, in a temporary server. That server has a sandbox and a network of its own, so it
+// outlasts the programs of the rehearsal, and reaches nothing. The programs reach it through a door (program-network.ts).
+//
+// The server gets the roles, the locale and the main settings of the real one, but no password. Its output is never logged, because errors
+// quote the values of statements.
+
+import { randomBytes } from 'node:crypto'
+import { writeFile } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import { dirname, join } from 'node:path'
+import { databasesOf, messageOf, sizeWords, toClause, toDatabaseBinding, type ProgramPlan } from '@instar/core'
+import { freeBytes, noLinks, spareBytes } from '@instar/disk'
+import type { Namespaces, RunningCommand } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { inheritedEnvironment } from '../launch/command-line.js'
+import { databaseServersOf } from '../databases/database-watch.js'
+import { Databases, type OwnDatabase } from '../databases/databases.js'
+import { loopback } from '../network/ports.js'
+import { assertSucceeded, createPostgresql } from '../databases/postgresql.js'
+import { untilExit, withinLimit, type ProgramJob } from '../launch/program-commands.js'
+import type { DatabaseCopy } from '../network/program-network.js'
+
+interface Copy extends DatabaseCopy {
+  readonly namespaces: Namespaces
+  server?: RunningCommand
+}
+
+/** The answer to `describeServer`. */
+interface RealServer extends Readonly<Record<'user' | 'database' | 'roles' | 'settings', string>> {
+  readonly major: number
+  readonly bytes: number
+}
+
+/** The data of one rehearsal. Only this file changes `databaseCopies`, which begins empty. */
+export interface CopiedData {
+  /** The state directory of the copy. */
+  readonly stateDirectory: string
+  readonly databaseCopies: Copy[]
+}
+
+const serverPort = 5432
+/** The port of a door, if the real server has no port on the loopback. */
+const doorPortDefault = 25_432
+/** The size of an empty server with its write-ahead log. */
+const serverBytes = 200 * 1024 * 1024
+
+/** Says why a rehearsal cannot have the databases of these programs. The first is that of the new version. */
+export function obstacleToDatabases(programs: readonly ProgramPlan[], values: ConfigValues): string | undefined {
+  for (const [name, { kind }] of programs.flatMap(databasesOf)) {
+    if (kind !== 'postgresql') return `the database ${name} is not PostgreSQL, so the peer cannot run a copy of it`
+    if (toDatabaseBinding(values[`database.${name}`])?.isOwn !== true)
+      return `the database ${name} is shared, and the peer copies only its own databases`
+    if (programs[0]?.volumes?.[name] === undefined) return `the new version no longer declares the database ${name}`
+  }
+  return undefined
+}
+
+/**
+ * Gives a rehearsal fresh copies of the own databases. Call `discardDatabaseCopies` in the end.
+ *
+ * @param job the new version, at the place of the real program
+ * @param obstacle says why the rehearsal is skipped anyway. The function then only times the dumps
+ * @returns how long the switch will take to save and check the databases, and why the rehearsal must be skipped
+ * @throws InstarError DatabaseFailed if a real database cannot be saved
+ */
+export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?: string) {
+  await discardDatabaseCopies(data)
+  let checkMs = 0
+  const copy = async (database: OwnDatabase, dump: string): Promise<void> => {
+    if (obstacle !== undefined) return
+    await withinLimit(job, async limited => {
+      try {
+        checkMs += await startCopy(limited, data, database, dump)
+      } catch (thrown) {
+        await discardDatabaseCopies(data)
+        job.signal.throwIfAborted()
+        const why = limited.signal.aborted ? 'that took longer than transformMs' : toClause(messageOf(thrown))
+        obstacle = `the database ${database.name} could not be copied into a temporary server: ${why}`
+      }
+    })
+  }
+  const savingMs = job.databases === undefined ? 0 : await new Databases(job.databases, job).measure(copy)
+  return { savingMs: savingMs + checkMs, obstacle }
+}
+
+/** Undoes the changes of a failed release to the copies. Returns why the rehearsal must be skipped instead. */
+export async function renewDatabaseCopies(job: ProgramJob, data: CopiedData): Promise<string | undefined> {
+  if (data.databaseCopies.length === 0) return undefined
+  return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
+}
+
+/** Ends the servers of a rehearsal, and deletes their files. Returns a fault of a server, for which no release is to blame. */
+export async function discardDatabaseCopies(data: CopiedData): Promise<string | undefined> {
+  let fault: string | undefined
+  const copies = data.databaseCopies.splice(0)
+  for (const { name, namespaces, server, connect } of copies) {
+    const isUp = await connect().then(
+      socket => socket.destroy().destroyed,
+      () => false
+    )
+    const exit = await server?.kill()
+    await namespaces.close()
+    if (!isUp) fault = `the temporary server of the database ${name} has ended`
+    if (/ERROR: +(extension "\S+" is not available|could not open extension control)/.test(exit?.lastStderr ?? ''))
+      fault = `this machine lacks an extension that the new version creates in the database ${name}`
+  }
+  if (copies.length > 0) await noLinks.remove(folderOf(data.stateDirectory))
+  return fault
+}
+
+/** The servers lie beside the state directory, because their size is no part of the disk space that the upgrade needs. */
+function folderOf(stateDirectory: string): string {
+  return `${stateDirectory}.databases`
+}
+
+/** Starts and fills one server. Returns how many milliseconds the switch's check of the schema takes there. */
+async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabase, dump: string) {
+  const { launcher, version, signal } = job
+  const { stateDirectory, databaseCopies } = data
+  const described = await database.tools.query?.(describeServer, `${dump}.json`)
+  if (described === undefined) return 0
+  const real = JSON.parse(described) as RealServer
+  // A migration may rewrite all tables.
+  const needed = serverBytes + 2 * real.bytes + (await spareBytes(stateDirectory))
+  const free = await freeBytes(stateDirectory)
+  if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
+
+  const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
+  const connect = (): Promise<Socket> => namespaces.connect(loopback, serverPort)
+  const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect }
+  databaseCopies.push(copy)
+  namespaces.write('hosts', `${loopback} localhost\n`)
+  const cwd = join(folderOf(stateDirectory), database.name)
+  await noLinks.makeFolder(cwd)
+  for (const name of ['roles', 'settings'] as const) await writeFile(join(cwd, name), real[name])
+
+  // Debian and Red Hat keep the server out of the PATH. The dump needs the PATH's pg_restore, which may be newer than the server.
+  const { PATH = '' } = inheritedEnvironment()
+  const ofServer = `/usr/lib/postgresql/${real.major}/bin:/usr/pgsql-${real.major}/bin:${PATH}`
+  const start = (argv: readonly string[], path: string, ...write: string[]) =>
+    launcher.start({
+      ...{ argv, cwd, version, source: 'check', env: { PATH: path, PGHOST: loopback, PGUSER: 'instar_rehearsal' } },
+      reach: { write: [cwd, ...write], namespaces, isRehearsal: true, isUnprivileged: true }
+    })
+  const run = async (argv: readonly string[], path = PATH): Promise<void> =>
+    assertSucceeded(await untilExit(await start(argv, path, dirname(dump)), signal))
+  await run(['sh', '-ec', createServer, 'sh', `${real.major}`], ofServer)
+  copy.server = await start(['postgres', '-D', 'data', ...serverOptions], ofServer)
+  await Promise.race([copy.server.exited.then(assertSucceeded), run(['sh', '-ec', createDatabase, 'sh', dump])])
+  const tools = createPostgresql(urlOf(real, serverPort), words => run(words))
+  await tools.restore(dump).catch((cause: unknown) => {
+    throw new Error(`${toClause(messageOf(cause))}; a rollback may fail in the same way`, { cause })
+  })
+  // Without statistics, the migration would be slower than on the real server.
+  await tools.query('analyze', `${dump}.analyzed`)
+  const begunMs = performance.now()
+  await tools.assertRestorable(dump)
+  return performance.now() - begunMs
+}
+
+/** Chooses the address of a copy. It keeps a port on the loopback, because the program's own settings may name that port. */
+function doorOf({ values }: ProgramJob, { name, address }: OwnDatabase, real: RealServer, others: readonly Copy[]) {
+  const [server] = databaseServersOf({ volumes: { [name]: { kind: 'postgresql' } } }, values)
+  let port = server?.host === loopback || server?.host === 'localhost' ? server.port : doorPortDefault
+  while (others.some(each => each.port === port)) port++
+  const url = urlOf(real, port, `:${randomBytes(12).toString('hex')}`).replace(/^\w+/, address.replace(/:.*/, ''))
+  // The real parameters may name sockets and certificates. A program may append its own, so the URL keeps its form.
+  return { name, port, binding: `own:${url}${address.includes('?') ? '?sslmode=disable' : ''}` }
+}
+
+function urlOf({ user, database }: RealServer, port: number, secret = ''): string {
+  return `postgresql://${encodeURIComponent(user)}${secret}@${loopback}:${port}/${encodeURIComponent(database)}`
+}
+
+const createServer = `postgres --version 2> /dev/null | grep -Eq "[)] $1[^0-9]" ||
+  { echo "error: the server of PostgreSQL $1 is missing, so install it on this machine" >&2; exit 1; }
+initdb --pgdata=data --username="$PGUSER" --auth=trust --encoding=UTF8 --no-locale --no-sync
+cat settings >> data/postgresql.conf`
+
+const serverOptions = [
+  ...[
+    `--listen_addresses=${loopback}`,
+    `--port=${serverPort}`,
+    '--unix_socket_directories=',
+    '--restart_after_crash=off'
+  ],
+  ...['--fsync=off', '--full_page_writes=off', '--max_wal_size=64MB', '--log_min_error_statement=panic']
+]
+
+/** With an empty list, pg_restore creates only the database, with its owner, locale and settings. */
+const createDatabase = `until psql --no-psqlrc --dbname=template1 -c '' 2> /dev/null; do sleep 0.05; done
+psql --no-psqlrc --dbname=template1 --set=ON_ERROR_STOP=1 --file=roles
+pg_restore --dbname=template1 --create --clean --if-exists --no-tablespaces --exit-on-error --use-list=/dev/null "$1"`
+
+/**
+ * Only a superuser may read which libraries the server preloads, but most of them also show their own settings. The copy preloads those
+ * that the database uses, and two that a migration could not create otherwise.
+ */
+const describeServer = String.raw`select json_build_object(
+  'user', session_user, 'database', current_database(), 'bytes', pg_database_size(current_database()),
+  'major', current_setting('server_version_num')::int / 10000,
+  'roles', array_to_string(array(
+    select concat_ws(' ', 'create role', oid::regrole, 'login', case when rolsuper then 'superuser' end,
+      case when rolcreatedb then 'createdb' end, case when rolcreaterole then 'createrole' end,
+      case when rolreplication then 'replication' end, case when rolbypassrls then 'bypassrls' end,
+      case when not rolinherit then 'noinherit' end) from pg_roles where rolname !~ '^pg_'
+    union all select concat('grant ', roleid::regrole, ' to ', member::regrole, case when admin_option then ' with admin option' end)
+      from pg_auth_members where pg_get_userbyid(member) !~ '^pg_'), ';'),
+  'settings', (select string_agg(format(E'%s = %s\n', name, ltrim(quote_literal(value), 'E')), '') from (
+    select option_name, option_value from pg_roles, pg_options_to_table(rolconfig) where rolname = session_user and option_name ~ '[.]'
+    union all select name, reset_val from pg_settings where name in ('search_path', 'TimeZone', 'DateStyle', 'default_text_search_config',
+      'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions', 'timescaledb.license', 'cron.database_name')
+      or (name, setting) = ('wal_level', 'logical')
+    union all select 'shared_preload_libraries', coalesce(string_agg(known.name, ','), '') from pg_available_extensions known
+      where (installed_version is not null or known.name in ('timescaledb', 'pg_cron')) and exists (select from pg_settings
+        where starts_with(name, known.name || '.') or name = 'shared_preload_libraries' and strpos(setting, known.name) > 0)
+  ) as settings (name, value)))`

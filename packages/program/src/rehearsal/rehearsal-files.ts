@@ -1,0 +1,68 @@
+// Gives a rehearsal its files. A small folder is copied. A large one gets its next snapshot, which the switch later completes. The
+// rehearsal then writes to an overlay on that snapshot, and its copy of the folder holds only those writes.
+
+import { join } from 'node:path'
+import { programsOfPlan } from '@instar/core'
+import { noLinks } from '@instar/disk'
+import type { Served, StateRehearsal } from '@instar/driver'
+import type { RootLayers } from '@instar/sandbox'
+import { dataFolderOf } from '../files/binding.js'
+import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
+import { isLarge, makeUpperFolder, prepareSnapshot, unfinishedFilesOf } from '../files/data-folder.js'
+import { setOccupant } from '../files/directories.js'
+import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
+
+interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
+  readonly runner: ProgramRunner
+  readonly serving: Served
+  /** The directory of the copy. */
+  readonly stateDirectory: string
+  /** Gets the overlays. Without it, all folders are copied. */
+  readonly overlays: Map<string, RootLayers> | undefined
+}
+
+/** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
+const suspendMsMax = 10_000
+
+/** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
+export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, signal: AbortSignal) {
+  const { runner, plan, serving, stateDirectory, overlays } = init
+  const { volumes, launcher, stateDirectory: real } = runner.place
+  const programs = [plan, serving.plan].flatMap(programsOfPlan)
+  const folders = [...((await volumes?.beginCopy(programs)) ?? []), { name: 'data', real, copy: stateDirectory }]
+  const overlay = async (name: string, lower: string, directory: string, from: string): Promise<void> => {
+    overlays?.set(name, { image: lower, directory, isOfData: true })
+    await makeUpperFolder(directory, from)
+  }
+  overlays?.clear()
+  // Its authors expect that they can write to a volume which only the operator keeps.
+  for (const { name, path } of overlays ? programs.flatMap(each => volumes?.markedKept(each) ?? []) : [])
+    await overlay(name, path, join(stateDirectory, 'kept', name), path)
+  const onProgress = (done: number): void => init.onProgress({ stage: 'copying', done })
+  const rounds: Array<(isSuspended: boolean) => Promise<CopiedRounds>> = []
+  for (const { name, real: directory, copy } of folders) {
+    const [from, to] = [dataFolderOf(directory), dataFolderOf(copy)]
+    if (overlays !== undefined && (await isLarge(directory))) {
+      await overlay(name, unfinishedFilesOf(directory), copy, from)
+      const how = { onProgress, openFiles: () => launcher.openFiles(), isDurable: false }
+      rounds.push(isSuspended => prepareSnapshot(directory, true, signal, { ...how, isSuspended }))
+      continue
+    }
+    await noLinks.makeFolder(to)
+    const plain = new DirectoryCopy({ from, to, signal, isLive: true, leavesRoom: true, onProgress })
+    rounds.push(isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
+  }
+  await setOccupant(stateDirectory, { phase: 'at', space: serving.meta.spaces.object })
+  const run = async (isSuspended: boolean) => {
+    let last = { files: 0, bytes: 0, lastRoundMs: 0 }
+    for (const each of rounds) {
+      const done = await each(isSuspended)
+      last = { ...done, lastRoundMs: last.lastRoundMs + done.lastRoundMs }
+    }
+    return { ...last, isTorn: !isSuspended }
+  }
+  const ahead = await run(false)
+  if (ahead.lastRoundMs > suspendMsMax) return ahead
+  processes.suspend(signal)
+  return run(true).finally(() => processes.resume())
+}

@@ -1,0 +1,435 @@
+// Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
+// Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
+
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import {
+  closing,
+  defined,
+  grantsOf,
+  InstarError,
+  invariant,
+  messageOf,
+  programsOfPlan,
+  rehearsalCommandOf,
+  routelessBundleId,
+  toClause,
+  type HostPlan,
+  type InconclusiveRehearsal,
+  type Replay,
+  type RoundTrip,
+  type RoundTripPlans,
+  type StateMeta
+} from '@instar/core'
+import { noLinks, ScratchFolder, sizeOfFolder } from '@instar/disk'
+import {
+  isVerdict,
+  NotTried,
+  rehearseOnCopy,
+  SwitchClock,
+  type Served,
+  type StateRehearsal,
+  type StateRehearsalReport,
+  type StateRehearsalResult,
+  type Visited
+} from '@instar/driver'
+import { createRedaction, type RootLayers } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import {
+  copyDatabases,
+  discardDatabaseCopies,
+  obstacleToDatabases,
+  renewDatabaseCopies,
+  type CopiedData
+} from './database-copies.js'
+import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
+import { countDifferences } from '../files/compare-folders.js'
+import { discardSnapshot, sizeOfData } from '../files/data-folder.js'
+import { directoryOf } from '../files/directories.js'
+import { decideOverlap } from '../switch/overlap.js'
+import { directoriesOf } from '../launch/program-commands.js'
+import { assertNetworkPossible } from '../network/program-network.js'
+import { databasesOf, withPort, type ProgramRunner } from '../processes/program-runner.js'
+import { copyFiles } from './rehearsal-files.js'
+import type { ReplayTarget, SampledRead } from '../replay/answer.js'
+import type { Baseline } from '../replay/differences.js'
+import { defaultPace, learnBaseline, replayReads, skippedReplay } from '../replay/replay.js'
+import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
+import { hasTranslators, StateRecord } from '../switch/state-record.js'
+import { switchProgram } from '../switch/switch-program.js'
+import { jobOf } from '../switch/switch-steps.js'
+
+interface ProgramRehearsal extends StateRehearsal {
+  /** The runner of the real program. */
+  readonly runner: ProgramRunner
+  readonly serving: Served | undefined
+  readonly network: string
+  readonly values: ConfigValues
+  /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
+  readonly scratch: ScratchFolder
+  readonly visit: <T>(
+    plan: HostPlan,
+    signal: AbortSignal,
+    work: (code: Visited) => Promise<T>,
+    isMuted: boolean
+  ) => Promise<T>
+  /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
+  readonly sample?: (() => readonly SampledRead[]) | undefined
+  readonly log: Logger
+}
+
+interface OnCopy extends ProgramRehearsal, CopiedData {
+  readonly serving: Served
+  readonly overlays: Map<string, RootLayers> | undefined
+}
+
+type Outcome = Partial<StateRehearsalReport>
+
+/** The reads that the running release has answered well on the copy. If there are none, `replay` can say why. */
+interface Learned {
+  readonly baselines: readonly Baseline[]
+  readonly replay?: Replay
+  /** The size of the sample. Set if the running release was started on the copy, and may have changed it. */
+  readonly sampled?: number
+}
+
+/** An overlay copies a whole file at its first write. That may be the cause of a longer pause, which callers would never see. */
+const trustedPauseMs = 30_000
+
+/** See `Driver.rehearseState`. No switch may be running at the time of the call. */
+export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehearsalResult> {
+  const { runner, serving, back, signal } = init
+  const [overlays, end, stateVersion] = [
+    new Map<string, RootLayers>(),
+    new AbortController(),
+    serving?.meta.current ?? 0
+  ]
+  // The test of a reverse migration compares whole folders.
+  if (back !== undefined) return rehearseOnce(init, undefined)
+  const over = AbortSignal.any([signal, end.signal])
+  const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
+    const counts = overlays.size === 0 || over.aborted || isClear(result)
+    // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
+    if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
+      for (const each of directoriesOf(runner.place)) await discardSnapshot(each).catch(() => undefined)
+    runner.rehearsal = undefined
+    return [result, counts] as const
+  })
+  runner.rehearsal = { version: stateVersion, end, ended: trying }
+  const [first, counts] = await trying
+  if (counts) return first
+  // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.
+  init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
+  const second = await rehearseOnce(init, undefined)
+  if (second.ok || second.error.code !== 'DiskFull') return second
+  if (first.ok || first.error.code === 'DiskFull') return first
+  if (first.transient) return second
+  const skipped = `the new version fails on an overlay of the data, and the disk has no room for a plain copy: ${toClause(createRedaction(init.values)(first.error.message))}`
+  return { ok: true, report: { ...unmeasured, stateVersion, skipped, doubt: 'failsOnOverlay' } }
+}
+
+const unmeasured = {
+  ...{ files: 0, entries: 0, entriesAfter: 0, unread: [], bytesBefore: 0, bytesAfter: 0, diskBytes: 0 },
+  ...{ copyMs: 0, transformMs: 0, pauseMs: 0, elapsedMs: 0 }
+}
+
+/** Whether a plain copy could give no better result. */
+function isClear(result: StateRehearsalResult): boolean {
+  if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
+  const { doubt, replay, pauseMs, portWaitMs = 0, skipped } = result.report
+  if (skipped === undefined && pauseMs - portWaitMs > trustedPauseMs) return false
+  return doubt === undefined && replay?.differences.some(each => each.isCaught) !== true
+}
+
+async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']): Promise<StateRehearsalResult> {
+  const { runner, serving, plan, log } = init
+  const { stateDirectory, volumes } = runner.place
+  const scratch = (): ScratchFolder => {
+    const store = findBinding(stateDirectory)?.store
+    return store === undefined ? init.scratch : new ScratchFolder(join(store, 'scratch'))
+  }
+  const others = () =>
+    (volumes?.rolledBack(plan.object.program).map(name => storeOf(volumes.directoryOf(name))) ?? []).filter(existsSync)
+  const result = await rehearseOnCopy({ scratch, others, log }, init, (folder, signal) => {
+    if (serving === undefined) throw notRunning()
+    const copy: CopiedData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
+    return rehearseIn({ ...init, serving, signal, overlays, ...copy }).finally(() => discardDatabaseCopies(copy))
+  })
+  await volumes?.discardCopy().catch((err: unknown) => log.warn({ err }, 'could not delete the volumes of a rehearsal'))
+  return result
+}
+
+function runnerOn({ runner, stateDirectory, databaseCopies, overlays }: OnCopy, isQuiet = false): ProgramRunner {
+  return runner.forRehearsal(stateDirectory, {
+    databaseCopies,
+    overlays,
+    ...(isQuiet && { onFailed: () => undefined })
+  })
+}
+
+async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
+  // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
+  await assertNetworkPossible(jobOf(init, init.plan.object))
+  const { place, running } = init.runner
+  await place.containers?.prepare(programsOfPlan(init.plan), place.folderOf)
+  await running?.processes.remember()
+  const begunMs = performance.now()
+  await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
+  const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
+  const copyMs = performance.now() - begunMs
+  const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
+  const { baselines, sampled } = learned
+  const outcome =
+    obstacle === undefined
+      ? await upgradeUnlessInconclusive(init, baselines, sampled !== undefined)
+      : { skipped: obstacle }
+  const replay = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
+  const { skipped, pauseMs = 0 } = outcome
+  const roundTrip =
+    init.roundTrip &&
+    (skipped === undefined
+      ? await roundTripOn(init, init.roundTrip, baselines)
+      : { calls: 0, unchecked: [], failures: [skipped] })
+  const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
+  return {
+    ...{ ...unmeasured, stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs },
+    ...{ ...outcome, ...defined({ roundTrip, replay }) },
+    // The copy has only the written files, some of which replace old ones.
+    ...(init.overlays?.has('data') && { bytesAfter: bytes + (outcome.bytesAfter ?? 0) }),
+    ...overlap,
+    pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
+  }
+}
+
+/** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
+async function copyData(init: OnCopy) {
+  const copied = await copyFolders(init)
+  const torn = 'a consistent copy of the files would suspend the running program for too long'
+  // A dump shows the moment of its start, so the rows are only a little newer than the files.
+  const obstacle = copied.isTorn ? torn : obstacleToCopy(init)
+  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
+}
+
+async function copyFolders(init: OnCopy) {
+  const [{ serving, onProgress }, { running }] = [init, init.runner]
+  try {
+    if (running?.job.version !== serving.meta.current) throw notRunning()
+    const signal = AbortSignal.any([init.signal, running.over])
+    onProgress({ stage: 'copying' })
+    const first = { className: serving.plan.className, meta: withoutOtherStates(serving.meta) }
+    await closing(await StateRecord.open(init, first), () => Promise.resolve())
+    return await copyFiles(init, running, signal)
+  } catch (thrown) {
+    throw new NotTried(running?.over.aborted === true ? notRunning() : thrown)
+  }
+}
+
+/** Replaces the copy by a fresh one, and returns its obstacle. */
+async function copyAgain(init: OnCopy): Promise<string | undefined> {
+  await noLinks.remove(init.stateDirectory)
+  return (await copyData(init)).obstacle
+}
+
+/** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
+function assertCopied(obstacle: string | undefined): void {
+  if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
+}
+
+function notRunning(): InstarError {
+  return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
+}
+
+/** Says why a second instance of the program could cause harm. */
+function obstacleToCopy({ plan, back, runner, values }: OnCopy): string | undefined {
+  const programs = [plan, back ?? plan].flatMap(programsOfPlan)
+  if (programs.some(each => rehearsalCommandOf(each) === undefined))
+    return 'the author does not allow a second instance of the program'
+  return runner.place.launcher.sandbox === undefined
+    ? 'this peer has no sandbox'
+    : obstacleToDatabases(programs, values)
+}
+
+/** Sends the sample to the running release on the copy. */
+async function learn(init: OnCopy): Promise<Learned> {
+  const nothing = (why: string): Learned => ({ baselines: [], replay: skippedReplay(why) })
+  const { serving, signal } = init
+  const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
+  // A future translator has a state that the copy lacks.
+  const sample = init.sample?.().filter(each => each.revision <= plan.object.revision)
+  if (sample === undefined) return nothing('this peer has the setting replay=false')
+  if (sample.length === 0) return nothing('the peer has seen no recent read')
+  if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
+  init.onProgress({ stage: 'replaying recent requests' })
+  const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
+    if (isFresh) assertCopied(await copyAgain(init))
+    return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
+  }
+  try {
+    const baselines = await learnBaseline(sample, onCopy, { ...defaultPace, signal })
+    if (baselines.length > 0) return { baselines, sampled: sample.length }
+    return { ...nothing('the running release answers no recent read well on the copy'), sampled: sample.length }
+  } catch (thrown) {
+    if (!isVerdict(thrown, signal)) throw thrown
+    return { ...nothing('the running release does not start on the copy'), sampled: sample.length }
+  }
+}
+
+/** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
+async function withTarget<T>(
+  { visit, signal }: OnCopy,
+  { started }: ProgramRunner,
+  plan: HostPlan,
+  reads: readonly SampledRead[],
+  work: (target: ReplayTarget) => Promise<T>,
+  needsHost = reads.some(read => plan.past.some(each => each.revision === read.revision))
+): Promise<T> {
+  invariant(started !== undefined, 'a replay has a started program')
+  const { processes } = started
+  const connect: ReplayTarget['connect'] = name => {
+    const endpoint = processes.endpoints.find(each => each.name === name)
+    return endpoint && processes.network?.connect(endpoint)
+  }
+  if (reads.length > 0) processes.mute()
+  if (!needsHost) return work({ connect })
+  let working: Promise<T> | undefined
+  const visiting = visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0)
+  // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
+  return visiting.catch(() => working ?? visiting)
+}
+
+/** A failure that may not be the new version's fault is inconclusive. */
+async function upgradeUnlessInconclusive(
+  init: OnCopy,
+  baselines: readonly Baseline[],
+  isCopyUsed: boolean
+): Promise<Outcome> {
+  try {
+    return await upgrade(init, baselines)
+  } catch (thrown) {
+    if (!isVerdict(thrown, init.signal)) throw thrown
+    // The running release may have left work on the copy that it would finish before a real switch.
+    if (isCopyUsed) {
+      assertCopied(await copyAgain(init))
+      return upgradeUnlessInconclusive(init, baselines, false)
+    }
+    const inconclusive = (doubt: InconclusiveRehearsal, words: string, cause: string): Outcome => ({
+      skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
+      doubt
+    })
+    const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init)
+    if (skipped !== undefined) return { skipped }
+    const failure = await failureOfRunning(init)
+    // If the running release starts without its grants, only a new grant can explain the failure.
+    const spared = failure === undefined ? grantsOf(init.serving.plan.object.program) : []
+    if (grantsOf(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
+      return { skipped: "the new version does not start without the machine's network or devices" }
+    if (failure !== undefined)
+      return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
+    // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
+    if (!/read-only file system/i.test(messageOf(thrown))) throw thrown
+    const words = 'the new version cannot write outside its data folder in isolation'
+    return inconclusive('writesOutside', words, messageOf(thrown))
+  }
+}
+
+async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
+  const { plan, back, serving, stateDirectory, signal } = init
+  const runner = runnerOn(init)
+  const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = []) => {
+    const clock = new SwitchClock()
+    try {
+      await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
+      const { pauseMs, stagesMs } = clock.timings()
+      const replay = await replayOn(init, runner, replayed)
+      const portWaitMs = runner.started?.processes.portWaitMs || undefined
+      // The real switch begins with a stop, which this one stands in for.
+      const stoppingMs = performance.now()
+      await runner.stop()
+      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs }
+    } finally {
+      await runner.stop()
+    }
+  }
+  init.onProgress({ stage: 'rehearsing' })
+  const before = await sizeOfFolder(stateDirectory)
+  await runner.occupy({ space: serving.meta.spaces.object }, signal)
+  const { pauseMs, stagesMs, replay, portWaitMs } = await run(plan, serving.meta, baselines)
+  const { transformed = 0, transforming = transformed } = stagesMs
+  const sizes = {
+    bytesAfter: await sizeOfData(stateDirectory),
+    diskBytes: (await sizeOfFolder(stateDirectory)) - before
+  }
+  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay, portWaitMs }) }
+  if (back === undefined) return outcome
+  const timings = await run(back).catch((error: unknown) => Promise.reject(rollbackTestFailed(error, back)))
+  const old = directoryOf(stateDirectory, serving.meta.spaces.object)
+  const differs = await countDifferences(old, dataFolderOf(stateDirectory), signal)
+  return { ...outcome, back: { pauseMs: timings.pauseMs, entries: 0, differs } }
+}
+
+/** Sends the reads to the new release, which `runner` has started. */
+async function replayOn(
+  init: OnCopy,
+  runner: ProgramRunner,
+  baselines: readonly Baseline[]
+): Promise<Replay | undefined> {
+  const { plan, serving, signal } = init
+  if (baselines.length === 0) return undefined
+  init.onProgress({ stage: 'replaying recent requests' })
+  const hasNewContract = plan.object.revision !== serving.plan.object.revision
+  const reads = baselines.map(each => each.read)
+  return withTarget(init, runner, plan, reads, target =>
+    replayReads(baselines, target, { ...defaultPace, signal }, hasNewContract)
+  )
+}
+
+/** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */
+async function failureOfRunning(init: OnCopy): Promise<string | undefined> {
+  try {
+    if (mayStartRunning(init)) await withRunning(init, () => Promise.resolve())
+    return undefined
+  } catch (thrown) {
+    if (!isVerdict(thrown, init.signal)) throw thrown
+    return messageOf(thrown)
+  }
+}
+
+function mayStartRunning(init: OnCopy): boolean {
+  return rehearsalCommandOf(jobOf(init, init.serving.plan.object).program) !== undefined
+}
+
+/** Runs the running version's program on the copy, for the time of `work`. */
+async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
+  const { plan, meta } = init.serving
+  // `instar why` must keep showing the output of the new version.
+  const runner = runnerOn(init, true)
+  try {
+    await runner.start(jobOf({ ...init, runner }, plan.object), meta.spaces.object)
+    return await work(runner)
+  } finally {
+    await runner.stop()
+  }
+}
+
+async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: readonly Baseline[]): Promise<RoundTrip> {
+  const { signal } = init
+  const reads = baselines.map(each => each.read)
+  const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
+  if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingCompared] }
+  // Make a fresh copy, because the new version has already run on the first one.
+  const obstacle = await copyAgain(init)
+  if (obstacle !== undefined) return { calls: 0, unchecked: [], failures: [obstacle] }
+  init.onProgress({ stage: 'rehearsing old → new → old' })
+  const withProgram: WithProgram = async (plan, work) => {
+    const runner = runnerOn(init)
+    try {
+      await switchProgram({ ...init, tables: undefined, plan, runner, clock: new SwitchClock() })
+      return await withTarget(init, runner, plan, reads, work, hasQueries)
+    } finally {
+      await runner.stop()
+    }
+  }
+  return createRedaction(init.values)(await makeRoundTrip(plans, reads, withProgram, signal))
+}

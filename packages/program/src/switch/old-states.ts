@@ -1,0 +1,68 @@
+// What happens to the files of states that are out of use. The record lists the states that the operator can restore, and marks those with
+// writes that no other state has. Marked files are set aside. Files that the record does not name are deleted.
+
+import type { OldState, StateMeta } from '@instar/core'
+import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@instar/simulator-runtime/host'
+import { storeOf } from '../files/binding.js'
+import { discardSnapshot, isLarge, sizesOfSnapshots } from '../files/data-folder.js'
+import { setFilesAside } from '../files/directories.js'
+import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
+import { directoriesOf, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
+import { databasesOf } from '../processes/program-runner.js'
+import type { StateRecord } from './state-record.js'
+
+/** The generation numbers of the old states that must stay. */
+type Stay = readonly number[] | 'all'
+
+/** How long the snapshot of a rehearsal waits for its switch. */
+const preparedMsMax = 86_400_000
+
+/** Whether `releaseStates` would change the record. */
+export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
+  return keptOf(meta, stay).length < (meta.kept?.length ?? 0) || dueToSetAside(meta).length > 0
+}
+
+/** Removes old states from the record, and sets those aside that have unique writes. The mark stays until the move is on the disk. */
+export async function releaseStates(record: StateRecord, stay: Stay): Promise<void> {
+  const { db, directory, signal } = record.init
+  await record.replace({ ...record.meta, kept: keptOf(record.meta, stay) })
+  for (const [space, version] of dueToSetAside(record.meta)) {
+    await setFilesAside(directory, space, version)
+    await setAside({ db, directory: storeOf(directory) }, space, version, signal)
+    await record.replace(unmarkUnique(record.meta, space))
+  }
+}
+
+/** Deletes the files and saved rows of all states that the record does not name. */
+export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: AbortSignal): Promise<void> {
+  await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
+  if (signal.aborted) return
+  await job.volumes?.tidy()
+  for (const each of directoriesOf(job)) await maybeDeleteBase(each)
+  await job.containers?.tidy()
+  await databasesOf(job)?.dropUnused()
+}
+
+/** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
+export async function deleteSpareCopies(place: ProgramPlace, isAsked: boolean): Promise<void> {
+  for (const each of directoriesOf(place)) {
+    await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
+    await maybeDeleteBase(each, !isAsked)
+  }
+}
+
+/** Spares the next start of the peer the reading of large folders. No program may run any more. */
+export async function saveAllFingerprints(place: ProgramPlace): Promise<void> {
+  for (const each of directoriesOf(place)) if (await isLarge(each)) await saveFingerprints(each)
+}
+
+/** Lists the old states, with the size of their files. A shared file counts for the newest state that has it. */
+export async function listOldStates(stateDirectory: string, meta: StateMeta): Promise<readonly OldState[]> {
+  const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
+  const sizes = await sizesOfSnapshots(stateDirectory, spaces)
+  return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
+}
+
+function keptOf({ kept = [] }: StateMeta, stay: Stay): NonNullable<StateMeta['kept']> {
+  return kept.filter(each => stay === 'all' || stay.includes(each.generation))
+}

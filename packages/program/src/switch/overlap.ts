@@ -1,0 +1,53 @@
+// Decides whether a switch starts the next release beside the running one. The newer of the two releases must declare `overlap`, also for a
+// rollback. The two must then share nothing that the peer copies, restores or can give to only one of them.
+
+import {
+  databasesOf,
+  endpointsOf,
+  obstacleToOverlap,
+  toDatabaseBinding,
+  type HostPlan,
+  type RehearsedState
+} from '@instar/core'
+import { choicesFor } from '../network/endpoint-binding.js'
+import { isDataFolderUnused } from '../files/directories.js'
+import { rootNamesOf } from '../files/roots.js'
+import type { ProgramJob } from '../launch/program-commands.js'
+
+/** Has neither field if the authors have not asked for an overlap, or if no other release runs. */
+export type OverlapDecision = Pick<RehearsedState, 'overlaps' | 'whyNoOverlap'>
+
+/** Decides for the switch from the `running` release to `next`, which is the program of `plan`. */
+export function decideOverlap(plan: HostPlan, running: ProgramJob | undefined, next: ProgramJob): OverlapDecision {
+  if (running === undefined || running.version === next.version) return {}
+  const [older, newer] = plan.rollBack === undefined ? [running, next] : [next, running]
+  if (newer.program.overlap !== true) return {}
+  // The migration of the older release belongs to an earlier upgrade.
+  const migrated = { ...older, program: { ...older.program, migrate: undefined } }
+  const whyNoOverlap = obstacleOfRelease(newer) ?? obstacleOfRelease(migrated) ?? obstacleOfSwitch(plan, running, next)
+  return whyNoOverlap === undefined ? { overlaps: true } : { whyNoOverlap }
+}
+
+function obstacleOfRelease({ program, version, values }: ProgramJob): string | undefined {
+  const declared = obstacleToOverlap(program)
+  if (declared !== undefined) return `version ${version} ${declared}`
+  const own = databasesOf(program).find(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== false)
+  return own && `the database ${own[0]} is not bound as shared`
+}
+
+function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob): string | undefined {
+  const steps = plan.rollBack === undefined ? plan.steps.filter(each => each.from >= running.version) : []
+  const included = steps.flatMap(each => each.included ?? []).find(each => each.program?.migrate !== undefined)
+  const pinned = endpointsOf(next.program).find(({ name }) => choicesFor(name, next.values).port !== undefined)
+  if (steps.length > 1 || plan.skips === true) return 'the upgrade passes several versions'
+  if (included !== undefined) return `the upgrade includes the migration of version ${included.version}`
+  if (steps.some(({ missing = [] }) => missing.length > 0)) return 'the data lacks a step'
+  if (plan.rollBack === 'transform') return 'the rollback runs a migration'
+  if (plan.rollBack === 'copy' && next.program.afterRestore !== undefined)
+    return `version ${next.version} runs a command after a restore`
+  if (!isDataFolderUnused(next.stateDirectory)) return 'the data folder is adopted, or has files'
+  if (pinned !== undefined) return `the operator has pinned the endpoint ${pinned.name}`
+  // Two mounts that write to one root would damage it.
+  const isSameImage = rootNamesOf(next.program).some(name => rootNamesOf(running.program).includes(name))
+  return isSameImage ? 'both have the same image, whose files only one of them may change' : undefined
+}

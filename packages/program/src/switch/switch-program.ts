@@ -1,0 +1,128 @@
+// The two kinds of switch of a program. Their shared steps are in switch-steps.ts.
+//
+// The record alone decides which state is current, and it is written only after the new program is ready. So after a failure or a kill at
+// any line, the next switch moves the recorded files back into the data folder, and goes on from there (R13).
+
+import { randomBytes } from 'node:crypto'
+import { invariant, type StateMeta } from '@instar/core'
+import { failedAt, stateError, withCopyFor } from '@instar/simulator-runtime/host'
+import { decideOverlap } from './overlap.js'
+import { prepareSandboxes } from '../launch/program-commands.js'
+import type { StateRecord } from './state-record.js'
+import {
+  applyChanges,
+  assertSettled,
+  awaitWork,
+  commandsOf,
+  convert,
+  copyAhead,
+  discardSnapshots,
+  finish,
+  jobOf,
+  openRecord,
+  prepare,
+  whyUnsettled,
+  type ProgramSwitch,
+  type Switching
+} from './switch-steps.js'
+
+/**
+ * Replaces the running program, if any, by the program of a plan, and brings the state to that version. After a failure, no program runs,
+ * unless the failure came before calls were held. In an overlap, the old program runs on unless the record was already open.
+ *
+ * @throws InstarError
+ */
+export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
+  const { plan, runner, signal } = init
+  const job = jobOf(init, plan.object)
+  let record: StateRecord | undefined
+  const switching: Switching = { ...init, job, onOpen: opened => (record = opened) }
+  try {
+    await prepare(switching)
+    const { overlaps, whyNoOverlap } = decideOverlap(plan, init.meta && runner.running?.job, job)
+    if (whyNoOverlap !== undefined) init.onNoOverlap?.(whyNoOverlap)
+    const meta = await (overlaps === true ? startThenStop(switching) : stopThenStart(switching))
+    return (await init.release?.(meta)) ?? meta
+  } catch (error) {
+    await (record === undefined ? runner.stopBeside() : Promise.all([runner.stop(), record.close()]))
+    await discardSnapshots(runner).catch(() => undefined)
+    signal.throwIfAborted()
+    throw stateError(error, job.stateDirectory)
+  } finally {
+    await job.launcher.discardPrepared()
+  }
+}
+
+/** The usual switch: copy ahead, hold the callers, stop, snapshot, migrate, start, record. */
+async function stopThenStart(init: Switching): Promise<StateMeta> {
+  const { runner, clock, job } = init
+  if (runner.running !== undefined) await prepareSandboxes(job)
+  await copyAhead(init)
+  await awaitWork(init, 'all')
+  clock.hold()
+  const record = await openRecord(init, () => runner.stop())
+  // Each version starts once, because many programs then convert their files.
+  await applyChanges(init, record, async (change, next) => {
+    const space = change.to.spaces.object
+    const migrations = commandsOf(init, change.step)
+    await runner.stop()
+    // A member of a cluster has no snapshot.
+    if (change.made === undefined && change.step?.program?.setsOwners) await next.containers?.setOwners(next)
+    if (change.made === undefined) await runner.migrate(next, space, migrations)
+    else await convert(init, change, record.meta, migrations)
+    await runner.start({ ...next, isUpgrade: init.plan.rollBack === undefined }, space)
+  })
+  return finish(init, record)
+}
+
+/**
+ * The overlap (overlap.ts): start, snapshot, record, hand over the callers, stop. Neither release uses the files that the snapshot covers,
+ * so the old one serves until the record is written.
+ */
+async function startThenStop(init: Switching): Promise<StateMeta> {
+  const { runner, clock, plan } = init
+  await copyAhead(init)
+  if (!(await startBeside(init))) return stopThenStart(init)
+  // The rest is short. If a halt interrupted it, the old program would have to restart.
+  const rest = { ...init, signal: new AbortController().signal }
+  const record = await openRecord(rest)
+  await applyChanges(rest, record, async change => {
+    if (change.made !== undefined) await convert(rest, change, record.meta, [])
+    await runner.enterBeside(change.to.spaces.object)
+  })
+  const meta = await finish(init, record)
+  // After a rollback or a repair, the old program gets only `drainMs` for its running requests.
+  const { transfersMs = plan.limits.drainMs, mustSettle = false } = plan.patience ?? {}
+  await runner.handOver({ limitMs: transfersMs, mustSettle })
+  clock.hold()
+  return meta
+}
+
+/**
+ * Starts the new program while the old one serves. A failure changes neither the record nor the data folder.
+ *
+ * @returns false if a rollback has to stop the running program first
+ */
+async function startBeside(init: Switching): Promise<boolean> {
+  const { plan, runner, meta, clock, signal, job } = init
+  invariant(meta !== undefined, 'a program that serves has a record')
+  await awaitWork(init, 'leaving')
+  clock.reached('loaded', { startsBeside: true })
+  const current = meta.spaces.object
+  const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
+  // The state of an upgrade gets its name only when the record is open.
+  const next = (plan.rollBack && before) ?? `beside.${randomBytes(4).toString('hex')}`
+  try {
+    await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
+  } catch (error) {
+    if (plan.rollBack === undefined) throw failedAt(job.version, error)
+    signal.throwIfAborted()
+    // The bad release may hold what the good one needs, such as a lock, the memory or all connections to the database.
+    await runner.stopBeside()
+    init.onNoOverlap?.(`version ${job.version} could not start while version ${meta.current} was running`)
+    return false
+  }
+  if (plan.patience?.mustSettle === true) assertSettled(await whyUnsettled(runner))
+  signal.throwIfAborted()
+  return true
+}
