@@ -126,6 +126,7 @@ export {
   processesOf,
   type ProcessFiles,
   type ProcessPlan,
+  hasOwnCheck,
   replacedBundle,
   withDependencies,
   type ProgramPlan,
@@ -323,8 +324,9 @@ export {
 export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
-export { createPeerState, hasJoined, type PeerState, type VersionProgress } from './state/state.js'
+export { createPeerState, hasJoined, isInFirstStart, type PeerState, type VersionProgress } from './state/state.js'
 export { followsSkip, planSkips, skipReason } from './state/skips.js'
+export { firstStartWait } from './lifecycle/trial/first-start.js'
 export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export {
   unmeasured,

@@ -55,6 +55,8 @@ export type ReasonCode =
   | 'failingRoute'
   | 'replay'
   | 'trialTimeout'
+  | 'firstStart'
+  | 'interrupted'
   | 'halted'
   | 'operator'
   | 'replaced'

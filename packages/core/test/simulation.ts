@@ -93,6 +93,8 @@ interface Pending {
 }
 
 export interface SimulationOptions {
+  /** Runs when a switch succeeds. Returns whether the switch has begun a first start. */
+  readonly onServe?: (plan: HostPlan) => boolean
   readonly peers: number
   readonly seed: number
   readonly timing?: Partial<Timing>
@@ -744,7 +746,15 @@ export class SimulatedPeer {
     }
     disk.futures = new Map(plan.future.map(({ revision, bundle }) => [revision, bundle]))
     disk.walkedTo = undefined
-    this.done(id, { of: 'switchHost', ok: true, stateVersion: plan.object.version, steps: disk.meta?.steps, building })
+    const isMigrating = simulation.options.onServe?.(plan)
+    this.done(id, {
+      of: 'switchHost',
+      ok: true,
+      stateVersion: plan.object.version,
+      steps: disk.meta?.steps,
+      building,
+      ...(isMigrating && { isMigrating })
+    })
     if (simulation.options.scarceBundles !== undefined) this.input({ fact: 'oldStates', states: disk.old })
     if (simulation.options.faults?.endlessBuild?.(this) === true) return
     for (const revision of building) {

@@ -27,9 +27,13 @@ export interface Driver extends CallPort {
   /**
    * Runs `work` while no process has the state open. Calls and switches wait meanwhile.
    *
+   * @param signal ends the wait for a program's first start (R25)
    * @throws InstarError Stopped if the service is down, and the errors of `work` and of the restart
    */
-  whileClosed<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly pauseMs: number }>
+  whileClosed<T>(
+    work: () => Promise<T>,
+    signal?: AbortSignal
+  ): Promise<{ readonly result: T; readonly pauseMs: number }>
   /** Names the configuration values that the running code would miss or refuse. Undefined if there are none. */
   checkConfig(values: ConfigValues): Promise<string | undefined>
   /** Lists the configuration values that the running code does not read. */

@@ -19,6 +19,8 @@ interface SwitchSuccess {
    * The simulation objects that are still building their own state. Their versions are not served yet. The map changes while the host runs.
    */
   readonly building: ReadonlyMap<number, BuildProgress>
+  /** Whether the switch has begun a first start that outlasts it. The driver reports its outcome later (R25). */
+  readonly isMigrating?: boolean
   readonly timings: SwitchTimings
 }
 

@@ -67,7 +67,9 @@ const endpoint = z.strictObject({
   /** The classes whose programs may call this endpoint from other members; see `endpointsOpenTo`. */
   openTo: z.array(className).max(64).optional(),
   /** The process that listens there. Default: the main process. */
-  process: processName.optional()
+  process: processName.optional(),
+  /** The program is ready without this port, unless the port was open under the previous version. */
+  optional: z.literal(true).optional()
 })
 
 /** The fields of each process. A program has them too, for its main process. */
@@ -229,6 +231,11 @@ export function withDependencies<P extends Process>(wanted: readonly P[], all: r
   }
   for (const each of wanted) visit(each)
   return ordered
+}
+
+/** Whether a process has a check that says more than an open port. */
+export function hasOwnCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
+  return ready !== 'port'
 }
 
 /** Whether this process listens at this endpoint. */

@@ -39,7 +39,7 @@ import type { Goal } from '../state/host-state.js'
 import { codeOf, codeOfStep, missingStepsOf } from './programs.js'
 import { leastRecord } from '../descriptor/steps.js'
 import { stepsAt } from '../version-log/steps.js'
-import type { PeerState } from '../state/state.js'
+import { isInFirstStart, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
 import { includedMigrations } from '../version-log/channels.js'
@@ -155,6 +155,9 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAt(state.log, lineage, goal.object)
   const rollback = rollbackModeOf(state, lineage, object)
+  // New values and restarts wait for a first start. Rollbacks and repairs do not (R25).
+  const keepsValues = goal.object === state.running && isInFirstStart(state)
+  const configChanges = keepsValues ? state.host.plan?.configChanges : state.host.configChanges
   return {
     format: 1,
     plan,
@@ -165,7 +168,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
     steps: upgradeSteps(state, lineage, goal.object),
     ...(goal.rollBack ? rollbackFrom(state, lineage, object) : { rollBack: undefined }),
     ...(followsSkip(state, Math.max(goal.object, state.running)) && { skips: true }),
-    ...defined({ rollback, configChanges: state.host.configChanges }),
+    ...defined({ rollback, configChanges }),
     durability: object.upgrade.durability,
     limits: {
       loadMs: state.config.timing.loadMs,
@@ -395,13 +398,14 @@ export function needsRoundTrip(upgrade: ClassUpgrade): boolean {
 
 /**
  * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
- * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`.
+ * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`, and so does an undone first start.
  */
 export function effectiveBack(
   state: Readonly<PeerState>,
   version: number,
   upgrade: ClassUpgrade
 ): ClassUpgrade['back'] {
+  if (state.versions.get(version)?.firstStart === 'undone') return 'copy'
   if (version === state.running)
     for (const repair of versionsAbove(state, version))
       if (snapshotRevertOf(state, repair)?.isApproved === true) return 'copy'

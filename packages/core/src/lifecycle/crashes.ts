@@ -6,6 +6,7 @@ import type { Fact, HostExited } from '../state/input.js'
 import { failIntroduction, simulationCrashed } from '../hosting/probation.js'
 import { countHostCrash } from '../hosting/supervise.js'
 import { recordObjectCrash } from '../health/crashes.js'
+import { endFirstStart } from './trial/first-start.js'
 import { crashedOnTrial, restartStablePeriod, rollBack } from './trial/trial.js'
 import { setPhase, type Turn } from '../state/turn.js'
 import { classAt, upgradeAt, upgradePathTo, type Lineage } from '../version-log/version-log.js'
@@ -22,6 +23,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   const { host } = state
   const { plan, cause, suspect, crash, by } = fact
   if (host.plan?.plan !== plan || host.switching !== undefined) return
+  if (fact.isFirstStart === true) endFirstStart(turn, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
     // One fault can end several processes of a program, so this is no further crash. But it must not wait for the pause of another.
     host.retryMonoMs = Math.min(host.retryMonoMs, now.monoMs + state.config.timing.retryMinMs)

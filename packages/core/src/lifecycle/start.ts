@@ -1,5 +1,5 @@
 import type { JournalEntry } from '../state/journal-entries.js'
-import { chainIdPrefix, classAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { chainIdPrefix, classAt, upgradeAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordUpgradeTo, leave } from './upgrade/record-upgrade.js'
 import { rollbackTargetOf, historyOfJournal, updateRanVersions } from '../state/history.js'
@@ -13,7 +13,15 @@ import { foldOrder, foldResumed } from './orders.js'
 import { isSwitching } from '../phase.js'
 import { replayUnusedTime, unusedTimeEntry } from './retire/retire.js'
 import { approvalWords, type PeerState, type VersionProgress } from '../state/state.js'
-import { compactTrial, foldTrial } from './trial/trial-journal.js'
+import { traitsOf } from '../traits.js'
+import {
+  assumeInterruption,
+  closeAttempt,
+  describeInterruptions,
+  endFirstStart,
+  recordFirstStart
+} from './trial/first-start.js'
+import { compactTrial, foldTrial, toFirstStartNote } from './trial/trial-journal.js'
 import { abortWalk, isWalkStopped, walkTo } from './upgrade/multi-version-upgrade.js'
 import { unattempted, endWalk, newProgress, forgetRehearsal, setPhase, type Turn } from '../state/turn.js'
 import { fromStoredReason, toStoredReason, wholeWords } from '../reason.js'
@@ -189,15 +197,17 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
   } else if (state.restoring?.version === found.version) {
     restored(turn, lineage, found.version)
   } else if (underWay !== undefined && found.version === code(underWay.version)) {
+    assumeInterruption(turn, underWay)
     recordUpgradeTo(turn, underWay.version)
   } else if (rollingBack !== undefined && found.version === code(rollbackTargetOf(state, rollingBack.version))) {
     leave(turn, rollingBack.version)
   } else if (found.version !== code(state.running)) {
     state.damage = `the journal says that version ${state.running} runs here, but the state directory holds version ${found.version}: they do not belong together; restore both from the same backup`
   } else if (underWay !== undefined) {
-    interrupted(turn, underWay, found)
+    interrupted(turn, lineage, underWay, found)
   }
   if (state.restoring !== undefined && state.damage === undefined) notRestored(turn)
+  endFirstStart(turn, 'interrupted')
   resumeIntroductions(turn)
 }
 
@@ -205,8 +215,19 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
  * Handles an interrupted upgrade. If it leads through several versions and some steps are done, the peer continues with the next step.
  * Otherwise the old version serves again, and the upgrade starts from the beginning (§14).
  */
-function interrupted(turn: Turn, { version }: VersionProgress, { walkedTo }: FoundState): void {
+function interrupted(turn: Turn, lineage: Lineage, progress: VersionProgress, { walkedTo }: FoundState): void {
   const { state } = turn
+  const { version, phase } = progress
+  // The migration itself may bring the machine down, for example by taking all memory.
+  if (
+    phase === 'transforming' &&
+    progress.firstStart === undefined &&
+    traitsOf(upgradeAt(state.log, lineage, version)).takesSnapshot
+  ) {
+    recordFirstStart(turn, progress, 'interrupted')
+    const cause = describeInterruptions(progress)
+    if (!closeAttempt(turn, progress)) return setPhase(turn, version, 'failed', { cause, reason: cause })
+  }
   const walk = walkTo(state, version)
   if (walk === undefined) setPhase(turn, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
   else if (walkedTo === undefined || isWalkStopped(state, walk)) abortWalk(turn, walk)
@@ -270,6 +291,8 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
     if (progress.trial !== undefined)
       entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now, progress) })
+    if (progress.firstStart !== undefined || progress.interruptions > 0)
+      entries.push({ type: 'trial', ...of, ...toFirstStartNote(progress) })
     for (const word of approvalWords) if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
   }
   const { tested, afterCommit } = state

@@ -31,6 +31,7 @@ import { runRules, type Rule } from './run-rules.js'
 import { startBoot } from './start.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { databasesChecked, driveOutage } from './trial/database-outage.js'
+import { endFirstStart } from './trial/first-start.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
 import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod } from './trial/trial.js'
 import { walkRehearsed, walkReplayed } from './upgrade/multi-version-upgrade.js'
@@ -226,6 +227,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return configChanged(turn)
     case 'exec':
       return execChanged(turn, fact.isRunning)
+    case 'firstStartEnded':
+      return fact.version === state.running ? endFirstStart(turn, fact.outcome) : undefined
     case 'programUnready':
       return distrustLastCheck(turn)
     case 'timers':

@@ -95,6 +95,8 @@ export type Fact =
   | { readonly fact: 'configChanged' }
   /** The first command of `instar exec` has begun, or the last one has ended. */
   | { readonly fact: 'exec'; readonly isRunning: boolean }
+  /** The first start of a switch with `isMigrating` has ended (R25). */
+  | { readonly fact: 'firstStartEnded'; readonly version: number; readonly outcome: 'finished' | 'interrupted' }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**
@@ -228,6 +230,8 @@ export type SwitchOutcome =
       readonly stateVersion: number
       readonly steps?: StateMeta['steps']
       readonly building: readonly number[]
+      /** The program may still be migrating its data. `firstStartEnded` follows. */
+      readonly isMigrating?: true
     }
   /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
   | (Failure & {

@@ -229,6 +229,10 @@ export interface VersionProgress {
   isRehearsed: boolean
   /** Set if that rehearsal has found a `readEntry` function in the new code. */
   hasReadEntry?: true | undefined
+  /** Set while the data may be half migrated; see first-start.ts. */
+  firstStart?: 'running' | 'interrupted' | 'undone' | undefined
+  /** How many first starts of this version were interrupted. */
+  interruptions: number
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
   isSuspected: boolean
   /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
@@ -445,4 +449,9 @@ const passedBy = {
 /** Whether the operator's approval of this very version passes a check. The policy does not count. */
 export function isWaived(progress: { readonly approval: Approval } | undefined, check: keyof typeof passedBy): boolean {
   return progress !== undefined && passedBy[check].some(word => progress.approval.has(word))
+}
+
+/** Whether the running version may still be migrating its data, so that it must not restart (R25). */
+export function isInFirstStart({ versions, running }: Readonly<PeerState>): boolean {
+  return versions.get(running)?.firstStart === 'running'
 }

@@ -80,6 +80,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     wait: undefined,
     cause: undefined,
     attempt: 0,
+    interruptions: 0,
     retryMonoMs: 0,
     effect: undefined,
     approval: new Set(),

@@ -273,7 +273,7 @@ function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly Ol
   let bytes = 0
   for (const each of newestFirst) {
     bytes += each.bytes
-    const isForTrial = trial?.phase === 'trial' && each === newestFirst[0]
+    const isForTrial = (trial?.phase === 'trial' || trial?.firstStart === 'undone') && each === newestFirst[0]
     if (isForTrial || (bytes <= bytesMax && wallMs - each.sinceMs < keepMs)) staying.push(each)
   }
   return staying

@@ -74,10 +74,17 @@ export function callNoteOf(trial: TrialWatch): TrialNote {
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
+/** Returns the fields that the journal keeps about a first start. */
+export function toFirstStartNote({ firstStart, interruptions }: VersionProgress): TrialNote {
+  return { firstStart: { interruptions, ...defined({ state: firstStart }) } }
+}
+
 export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type: 'trial' }>, { monoMs }: Now): void {
   const progress = state.versions.get(entry.version)
   if (progress === undefined) return
-  const { beganAtMs, lastedMs, before, failure } = entry
+  const { beganAtMs, lastedMs, before, failure, firstStart } = entry
+  if (firstStart !== undefined)
+    Object.assign(progress, { firstStart: firstStart.state, interruptions: firstStart.interruptions })
   if (beganAtMs !== undefined) {
     const { crashesBefore = 0, missedBefore = false } = entry
     progress.approval.delete('keepTrial')

@@ -1,4 +1,4 @@
-import { isOnSameState } from '../../descriptor/descriptor.js'
+import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { raiseWords } from '../../time-limits.js'
 import { durationWords, toClause } from '../../words.js'
 import type { Now } from '../../now.js'
@@ -40,6 +40,7 @@ import {
   type Words
 } from '../../reason.js'
 import { judgingPolicy, termsOf } from '../../state/terms.js'
+import { describeInterruptions, firstStartWait, recordFirstStart } from './first-start.js'
 import { moveUpdate } from '../progress/update-progress.js'
 import { inconclusiveWords } from '../../problems/obstacles.js'
 import { judgeAnswers, judgeRoutes, longInconclusiveMs, type InconclusiveTrial } from '../../health/inconclusive.js'
@@ -60,6 +61,8 @@ export function endTrials(turn: Turn): void {
   const { trial } = progress
   countInconclusiveTime(turn, trial)
   judgeTrial(turn, progress, trial)
+  if (progress.trial === trial && (progress.firstStart ?? 'running') !== 'running')
+    handleInterruption(turn, progress, trial)
   if (progress.trial !== trial) return
   const missing = missingForCommit(state, progress, trial, now)
   if (missing === undefined) {
@@ -72,6 +75,34 @@ export function endTrials(turn: Turn): void {
   const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
+}
+
+/** Returns to the snapshot after an interrupted first start. If the authors have promised to keep the trial's writes, the operator decides (R25). */
+function handleInterruption(turn: Turn, progress: VersionProgress, watch: TrialWatch): void {
+  const { state } = turn
+  const { version } = progress
+  if (watch.failure !== undefined || watch.outage !== undefined) return
+  const [back, cause] = [findBack(state, version), describeInterruptions(progress)]
+  if (back === 'none' || (back === 'copy' && rollsBackByItself(state, version, watch))) rollBack(turn, version, cause)
+  else holdTrial(turn, progress, watch, cause)
+}
+
+/**
+ * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first rolls back, if that leads to
+ * the snapshot (R25). Returns whether it does.
+ */
+export function maybeRollBackFirst(turn: Turn, repair: number): boolean {
+  const { state } = turn
+  const { phase, firstStart } = state.versions.get(state.running) ?? {}
+  if (phase !== 'trial' || firstStart !== 'running' || findBack(state, state.running) !== 'copy') return false
+  rollBack(turn, state.running, { code: 'replaced', words: `version ${repair} supersedes it during its first start` })
+  return true
+}
+
+/** Returns how this peer rolls a version back. Undefined if the version does not change the class. */
+export function findBack(state: PeerState, version: number): ClassUpgrade['back'] | undefined {
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  return upgrade && effectiveBack(state, version, upgrade)
 }
 
 function withObstacle(obstacle: Words, missing: Words): Words {
@@ -117,6 +148,7 @@ export function missingForCommit(
     whyInterrupted(state, progress, watch) ??
     (doubt && inSentence(doubt, clause => `it is ${clause}`)) ??
     missingHere(state, progress, watch, now) ??
+    (progress.firstStart && inSentence(firstStartWait, clause => `not committed yet: ${clause}`)) ??
     missingWithoutTimeout(state, progress, now)
   )
 }
@@ -195,21 +227,28 @@ export function endFailedTrial(turn: Turn, progress: VersionProgress, cause: Rea
     if (isUnstarted && progress.phase === 'rollingBack') progress.unstartedTrial = watch
     return
   }
-  if (watch.failure !== undefined) return
+  if (watch.failure === undefined) holdTrial(turn, progress, watch, cause)
+}
+
+function holdTrial(turn: Turn, progress: VersionProgress, watch: TrialWatch, cause: Reason): void {
   watch.failure = progress.cause = cause
-  note(turn, version, defined({ failure: wholeWords(cause), reason: toStoredReason(cause) }))
+  note(turn, progress.version, defined({ failure: wholeWords(cause), reason: toStoredReason(cause) }))
 }
 
 function rollsBackByItself(state: PeerState, version: number, watch: TrialWatch): boolean {
-  if (whyRollbackNeedsPerson(state, version, watch) !== undefined) return false
+  if (watch.failure?.code === 'interrupted' || whyRollbackNeedsPerson(state, version, watch) !== undefined) return false
   return trialPolicy(state, version).onFailure === 'back' && canRollBack(state, version)
 }
 
 function heldWords(state: PeerState, version: number, cause: Reason): Reason {
+  const [rollsBack, again] =
+    cause.code === 'interrupted'
+      ? ["returns to the snapshot and sets the trial's writes aside", '']
+      : ['rolls it back', `, \`resume ${version}\` checks again`]
   const remedies = canRollBack(state, version)
-    ? `\`instar halt --local ${version}\` rolls it back, \`instar peer approve ${version}\` keeps it`
+    ? `\`instar halt --local ${version}\` ${rollsBack}, \`instar peer approve ${version}\` keeps it`
     : `it cannot be rolled back, so publish a repair; \`instar peer approve ${version}\` keeps it`
-  const withOutput = `it is held on trial because it failed: ${toClause(wholeWords(cause))}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
+  const withOutput = `it is held on trial because it failed: ${toClause(wholeWords(cause))}; it needs a person: ${remedies}${again}`
   return { code: cause.code, words: `${cause.words}; it needs a person`, withOutput }
 }
 
@@ -225,6 +264,9 @@ export function rollBack(turn: Turn, version: number, cause: Reason): void {
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
+  // Only the operator, who has been asked, can give up the writes that the authors have promised to keep.
+  const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
+  if (code === 'interrupted') recordFirstStart(turn, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canRollBack(state, version)) {
     progress.cause = cause
@@ -284,8 +326,8 @@ function isSwitchingToLater({ versions, running }: PeerState): boolean {
 }
 
 /** Whether the upgrade to a version has a rollback. A version that does not change the class always has one. */
-function canRollBack({ lineage, log }: PeerState, version: number): boolean {
-  return lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
+function canRollBack(state: PeerState, version: number): boolean {
+  return state.lineage !== undefined && findBack(state, version) !== 'none'
 }
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */
@@ -378,6 +420,7 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   if (badVerdictOf(turn.state)?.version === version) stopJudging(turn)
   if (progress.phase !== 'trial' || trial === undefined) return
   progress.approval.add('keepTrial')
+  if (progress.firstStart === 'interrupted') recordFirstStart(turn, progress, undefined)
   trial.failure = trial.outage = undefined
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })

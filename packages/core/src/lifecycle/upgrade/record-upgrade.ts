@@ -6,8 +6,9 @@ import { lowestAfterRollback } from '../../hosting/goal.js'
 import { retireBelow } from '../retire/retire.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
+import { closeAttempt, recordFirstStart } from '../trial/first-start.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
-import { operatorRollback, rollBack } from '../trial/trial.js'
+import { findBack, operatorRollback, rollBack } from '../trial/trial.js'
 import { heldOnPathTo } from '../../state/stop.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
@@ -26,6 +27,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   const before = state.versions.get(state.running)
   const [left, replaced] = [before?.phase, isWaived(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
+  if (before !== undefined) recordFirstStart(turn, before, undefined)
   // A walk can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
@@ -62,11 +64,16 @@ export function leave(turn: Turn, version: number): void {
     words: `it has missed the commands of the trial of version ${version}`
   }
   if (lineage !== undefined) retireBelow(turn, lowestAfterRollback(state, lineage), missed)
+  const keepsData = findBack(state, version) !== 'copy'
   progress.attempt = 0
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause }))
+  const isUndone = progress.firstStart === 'undone'
+  // The data keeps the unfinished work of the first start, and another attempt would skip the rest of it (R25).
+  if (keepsData) recordFirstStart(turn, progress, progress.firstStart && 'interrupted')
+  else if (closeAttempt(turn, progress) && isUndone && cause?.code !== 'operator') startAgain(turn, progress)
   if (lineage === undefined) return
   reintroduceAbove(turn, version, lineage)
   if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version, lineage)

@@ -20,6 +20,7 @@ import { recordUpgradeTo, leave } from './record-upgrade.js'
 import { heldOnPathTo, stopOf } from '../../state/stop.js'
 import { needsRefusedVersion } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
+import { assumeInterruption, recordFirstStart } from '../trial/first-start.js'
 import { crashesMax } from '../../health/judge.js'
 import {
   failTrial,
@@ -66,13 +67,13 @@ export function driveHost(turn: Turn): void {
   if (needsRefusedVersion(state, plan)) return
   const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
   if (missing.length > 0) return
-  if (restartsForConfig(state, goal) && !askForSlot(turn, 'restart').open) return
+  if (restartsForConfig(state, goal, plan) && !askForSlot(turn, 'restart').open) return
   switchHost(turn, goal, plan)
 }
 
 /** Whether the next switch restarts a working service for a changed configuration. An upgrade or a rollback has its slot already. */
-function restartsForConfig(state: PeerState, goal: Goal): boolean {
-  const { status, isSpent, plan, configChanges } = state.host
+function restartsForConfig(state: PeerState, goal: Goal, { configChanges }: HostPlan): boolean {
+  const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
   // Every new host gets the new values, and restarts its program with them. A class must still be able to unload bad code at once.
@@ -217,6 +218,8 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
+    if (upgraded !== undefined && outcome.isMigrating)
+      recordFirstStart(turn, upgraded, upgraded.firstStart === 'interrupted' ? 'interrupted' : 'running')
     reached(turn, switching.goal)
     if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
     return
@@ -259,6 +262,7 @@ function switchFailed(turn: Turn, switching: NonNullable<HostState['switching']>
       switching.plan.object.version !== codeOf(state, state.running)
     // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
     const walk = walkTo(state, version)
+    if (moved) assumeInterruption(turn, progressOf(state, version))
     if (moved) recordUpgradeTo(turn, version)
     else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)

@@ -23,7 +23,7 @@ import { maybeMeasureMachine, preflight, recheckLack } from '../introduce/prefli
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { isStuckRollingBack } from '../trial/trial.js'
+import { isStuckRollingBack, maybeRollBackFirst } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
@@ -100,6 +100,7 @@ function beginUpgrade(turn: Turn, progress: VersionProgress): void {
   const limit = askForSlot(turn, version)
   if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.why, wait: announcedWait(limit) })
   if (!askSettled(turn, progress)) return setPhase(turn, version, 'waiting', { reason: askingWords })
+  if (maybeRollBackFirst(turn, version)) return
   setPhase(turn, version, 'preparing', pauseReason(state, progress))
   // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
   if (host.status === 'down') host.retryMonoMs = now.monoMs

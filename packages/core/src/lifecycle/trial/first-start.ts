@@ -1,0 +1,68 @@
+// A changed container without a check may still be migrating its data when the trial begins. A second start could skip the rest of that
+// migration. So the journal records this *first start*, and an interrupted one never counts as finished (R25):
+//
+//     running → finished: the trial can commit
+//             → interrupted → undone: the peer returns to the snapshot, and upgrades again
+//                           → approved by the operator, if the authors have promised to keep the trial's writes
+//
+// The program's supervisor reports how a first start ends. After a restart of the peer, a running one counts as interrupted.
+
+import { hasContainers } from '../../descriptor/container.js'
+import { hasOwnCheck, processesOf } from '../../descriptor/program.js'
+import type { Reason } from '../../reason.js'
+import type { VersionProgress } from '../../state/state.js'
+import type { Turn } from '../../state/turn.js'
+import { upgradeAt } from '../../version-log/version-log.js'
+import { note, toFirstStartNote } from './trial-journal.js'
+
+/** Why a commit, a backup or a restart waits. */
+export const firstStartWait: Reason = {
+  code: 'firstStart',
+  words: 'a changed service has no health check, and may be migrating its data until its start timeout has passed'
+}
+
+/** Changes the state of a version's first start. The entry precedes the one that makes the version the running one. */
+export function recordFirstStart(
+  turn: Turn,
+  progress: VersionProgress,
+  firstStart: VersionProgress['firstStart']
+): void {
+  if (progress.firstStart === firstStart) return
+  progress.firstStart = firstStart
+  if (firstStart === 'interrupted') progress.interruptions++
+  note(turn, progress.version, toFirstStartNote(progress))
+}
+
+/** Ends the first start of the running version, if it is still in progress. */
+export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted'): void {
+  const progress = turn.state.versions.get(turn.state.running)
+  if (progress?.firstStart === 'running')
+    recordFirstStart(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
+}
+
+/** Handles a switch that has changed the state's version, but has not reported success. Its processes are gone. */
+export function assumeInterruption(turn: Turn, progress: VersionProgress): void {
+  const { log, lineage } = turn.state
+  const program = lineage && upgradeAt(log, lineage, progress.version)?.program
+  if (program === undefined || program.replicated === true || !hasContainers(program)) return
+  if (processesOf(program).some(each => !each.once && !hasOwnCheck(each)))
+    recordFirstStart(turn, progress, 'interrupted')
+}
+
+/**
+ * Closes an attempt whose data the peer has left. Returns whether the version gets another attempt after an interruption. If not, a
+ * resume begins the count anew.
+ */
+export function closeAttempt(turn: Turn, progress: VersionProgress): boolean {
+  const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax
+  if (progress.firstStart === undefined) return mayRetry
+  if (!mayRetry) progress.interruptions = 0
+  recordFirstStart(turn, progress, undefined)
+  return mayRetry
+}
+
+/** Describes the interruptions of a version so far. */
+export function describeInterruptions({ interruptions }: VersionProgress): Reason {
+  const times = interruptions > 1 ? ` ${interruptions} times` : ''
+  return { code: 'interrupted', words: `its first start was interrupted${times}, possibly in a migration` }
+}

@@ -1,0 +1,205 @@
+import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
+import { toReason, wholeWords, type ClassUpgrade, type HostPlan } from '../src/index.js'
+import { classUpgrade, versions } from './descriptors.js'
+import { phaseOf } from './one-peer.js'
+import { Simulation } from './simulation.js'
+
+const image = { digest: `sha256:${'0'.repeat(64)}`, container: {} }
+const program = { files: { any: 'a'.repeat(64) }, run: ['./serve'], config: [], image }
+const first = classUpgrade(1, { state: 'directory', program })
+
+/** Publishes version 2 of a container without a check. Its first start on the old data begins a migration, which a second start skips. */
+function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
+  const world = {
+    data: 'old',
+    isMigrating: false,
+    isInFirstStart: false,
+    rollbacks: new Array<string>(),
+    plan: undefined as HostPlan | undefined
+  }
+  const onServe = (plan: HostPlan): boolean => {
+    const isUpgrade = peer.state.host.switching?.purpose === 'upgrade' && plan.object.version === 2
+    if (plan.object.version !== 2 || plan.configChanges !== world.plan?.configChanges) interrupt()
+    world.plan = plan
+    if (isUpgrade) Object.assign(world, { isInFirstStart: true, isMigrating: world.data === 'begun' })
+    return isUpgrade
+  }
+  const interrupt = (): void => void Object.assign(world, { isInFirstStart: false, isMigrating: false })
+  const onSwitch = ({ rollBack, object }: HostPlan): undefined => {
+    if (rollBack !== undefined) world.rollbacks.push(rollBack)
+    if (rollBack !== undefined) world.data = rollBack === 'copy' ? 'old' : world.data.replace('begun', 'half')
+    else if (object.version === 2 && world.data === 'old') world.data = 'begun'
+  }
+  const config = () => ({ programs: { platform: 'linux-x64' } })
+  const simulation = new Simulation({ peers: 1, seed: 1, config, compact, onServe, faults: { switch: onSwitch } })
+  const peer = simulation.peers[0]!
+  const patch = (version: number): ClassUpgrade => ({
+    ...first,
+    oldClass: first.newClass,
+    bundle: classUpgrade(version).bundle,
+    compatible: true,
+    back: 'copy',
+    stableMs: 1000,
+    ...over
+  })
+  const repair = { supersedes: [2], classes: [1, 2].map(from => ({ ...patch(3), from })) }
+  const log = versions(3, version => (version === 3 ? repair : { classes: [version === 1 ? first : patch(2)] }))
+  peer.boot()
+  for (const { descriptor } of log.slice(0, 2)) simulation.publish(descriptor)
+  const pass = (ms = 30_000): string | undefined => {
+    let isOver = false
+    simulation.later(peer, ms, () => (isOver = true))
+    simulation.run(() => isOver)
+    return phaseOf(peer, 2)
+  }
+  return {
+    world,
+    peer,
+    pass,
+    until: (isMet: () => boolean) => simulation.run(isMet),
+    repair: () => simulation.publish(log[2]!.descriptor),
+    order: (word: 'approve' | 'rollBack' | 'resume') => peer.input({ fact: 'operator', word, version: 2 }),
+    reason: () => wholeWords(peer.state.versions.get(2)?.reason),
+    finish(): void {
+      if (!world.isInFirstStart || peer.state.host.switching !== undefined) return
+      if (world.isMigrating) world.data = 'whole'
+      interrupt()
+      peer.input({ fact: 'firstStartEnded', version: 2, outcome: 'finished' })
+    },
+    crash(isBlamed: boolean): void {
+      const [{ plan, switching }, isFirstStart] = [peer.state.host, world.isInFirstStart]
+      if (plan === undefined || switching !== undefined) return
+      interrupt()
+      const cause = toReason('hostEnded', 'exit')
+      peer.input({ fact: 'hostExited', plan: plan.plan, cause, isFirstStart, ...(isBlamed && { crash: true }) })
+    },
+    reboot(): void {
+      interrupt()
+      peer.kill()
+      peer.boot()
+    }
+  }
+}
+
+function onTrial(over?: Partial<ClassUpgrade>) {
+  const story = upgrade(over)
+  story.until(() => phaseOf(story.peer, 2) === 'trial')
+  return story
+}
+
+describe('a first start (R25)', () => {
+  it('delays the commit and new values, and does not make the trial time out', () => {
+    const { peer, world, pass, finish, reason } = onTrial({ health: { timeoutMs: 10_000 } })
+    peer.input({ fact: 'configChanged' })
+    expect([pass(), world.plan?.configChanges]).toEqual(['trial', undefined])
+    expect(reason()).toContain('has no health check')
+    finish()
+    expect([pass(), world.plan?.configChanges, world.data]).toEqual(['committed', 1, 'whole'])
+  })
+
+  it('is not repeated after a reboot once it has finished', () => {
+    const { world, pass, finish, reboot } = onTrial()
+    finish()
+    reboot()
+    expect([pass(), world.rollbacks]).toEqual(['committed', []])
+  })
+
+  it.for(['copy', 'none'] as const)('returns to the snapshot after a reboot with --back %s, and retries', back => {
+    const { world, pass, finish, reboot } = onTrial({ back })
+    reboot()
+    expect([pass(), world.rollbacks]).toEqual(['trial', ['copy']])
+    finish()
+    expect([pass(), world.data]).toEqual(['committed', 'whole'])
+  })
+
+  it('counts as interrupted if the reboot comes between the record of the state and the journal', () => {
+    const { world, peer, until, pass, reboot } = upgrade()
+    until(() => peer.disk.meta?.current === 2)
+    reboot()
+    expect([pass(), world.rollbacks]).toEqual(['trial', ['copy']])
+  })
+
+  it.for([
+    ['trial', 'rolledBack'],
+    ['transforming', 'failed']
+  ])('fails the version after five reboots in the phase %s, until a resume', ([phase, failed]) => {
+    const { peer, until, pass, reboot, reason, order } = upgrade()
+    const interrupt = (): void => {
+      until(() => phaseOf(peer, 2) === phase)
+      reboot()
+    }
+    for (let i = 0; i < 5; i++) interrupt()
+    expect([pass(), reason()]).toEqual([failed, expect.stringContaining('interrupted 5 times')])
+    order('resume')
+    interrupt()
+    expect(pass()).toBe('trial')
+  })
+
+  it.for([
+    ['approve', 'committed', []],
+    ['rollBack', 'rolledBack', ['copy']],
+    ['resume', 'trial', []]
+  ] as const)(
+    'asks the operator after a reboot with --back exact, and obeys the word %s',
+    ([word, phase, rollbacks]) => {
+      const { world, pass, reboot, reason, order } = onTrial({ back: 'exact' })
+      reboot()
+      expect([pass(), reason()]).toEqual(['trial', expect.stringContaining('returns to the snapshot')])
+      reboot()
+      order(word)
+      expect([pass(), world.rollbacks]).toEqual([phase, rollbacks])
+    }
+  )
+
+  it('does not delay a halt, and an exact rollback makes the next attempt ask the operator', () => {
+    const { world, pass, order, finish, reason } = onTrial({ back: 'exact' })
+    order('rollBack')
+    expect([pass(1000), world.rollbacks]).toEqual(['rolledBack', ['exact']])
+    order('resume')
+    pass()
+    finish()
+    expect([pass(), reason()]).toEqual(['trial', expect.stringContaining('it needs a person')])
+  })
+
+  it('does not delay a repair, which gets the data from before the migration', () => {
+    const { peer, world, pass, repair } = onTrial()
+    peer.input({ fact: 'configChanged' })
+    repair()
+    pass()
+    expect([phaseOf(peer, 3), world.data]).toEqual(['committed', 'old'])
+  })
+
+  it.for([
+    [true, 'rolledBack'],
+    [false, 'trial']
+  ] as const)('is retried after a crash, unless the code is to blame: %s', ([isBlamed, phase]) => {
+    const { world, pass, crash } = onTrial()
+    crash(isBlamed)
+    expect([pass(), world.rollbacks]).toEqual([phase, ['copy']])
+  })
+
+  it('commits no half-migrated data in any order of reboots, crashes, restarts, halts and resumes', () => {
+    const actions = fc.constantFrom('reboot', 'crash', 'kill', 'finish', 'restart', 'rollBack', 'resume')
+    const steps = fc.array(fc.tuple(fc.oneof(fc.nat(100), fc.nat(20_000)), actions))
+    const terms = fc.record({
+      back: fc.constantFrom('copy', 'exact', 'none'),
+      health: fc.constantFrom({}, { off: true })
+    })
+    const property = fc.property(terms, fc.boolean(), steps, (over, compact, all) => {
+      const { peer, world, pass, until, ...act } = upgrade(over, compact)
+      until(() => phaseOf(peer, 2) === 'preparing')
+      for (const [ms, action] of all) {
+        pass(ms)
+        if (action === 'reboot' || action === 'finish') act[action]()
+        else if (action === 'crash' || action === 'kill') act.crash(action === 'crash')
+        else if (action === 'restart') peer.input({ fact: 'configChanged' })
+        else act.order(action)
+      }
+      pass()
+      act.finish()
+      return pass() !== 'committed' || world.data === 'whole'
+    })
+    fc.assert(property)
+  })
+})
