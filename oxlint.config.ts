@@ -1,7 +1,12 @@
 import { defineConfig } from 'oxlint'
 
-/** Packages in which the time and random numbers are inputs, so that runs are reproducible. */
-const pure = ['packages/core/src/**', 'packages/scheduler/src/**', 'packages/planner/src/**']
+/** Code in which the time and random numbers are inputs, so that runs are reproducible. */
+const pure = [
+  'packages/core/src/**',
+  'packages/scheduler/src/**',
+  'packages/planner/src/**',
+  'packages/program/src/supervisor/**'
+]
 const tests = ['packages/*/test/**', 'packages/*/src/**/*.test.ts', 'test/**']
 /** Packages and scripts that may print to the console. */
 const printing = ['packages/cli/**', 'packages/bench/**', 'packages/examples/**', 'scripts/**', ...tests]

@@ -15,6 +15,7 @@ process.chdir(root)
 
 const targets = {
   planner: globSync('packages/planner/src/**/*.ts'),
+  supervisor: globSync('packages/program/src/supervisor/*.ts'),
   // These files build the arguments of sandboxes and the specifications of containers.
   builders: globSync([
     'packages/sandbox/src/**/{*-arguments,sandbox-view,container-spec,faked-root,id-maps,limits}.ts',
@@ -63,6 +64,7 @@ process.exitCode = spawnSync(process.execPath, args, { env, stdio: 'inherit' }).
 /** Selects the quick tests of a file's package. A builder gets only its own test file, because other tests there start processes. */
 function toTestPattern(file) {
   if (targets.builders.includes(file)) return file.replace(/\/src\/(.*)\.ts$/, '/test/$1.test.ts')
+  if (targets.supervisor.includes(file)) return 'packages/program/test/supervisor/*.test.ts'
   return file.replace(/\/src\/.*/, '/test/**/!(*.slow|*.long).test.ts')
 }
 
