@@ -6,7 +6,7 @@ import { routelessBundleId, type HostPlan, type ObjectPlan } from '@instar/core'
 import { dataPaths, ScratchFolder } from '@instar/disk'
 import type { Driver, ServiceExit } from '@instar/driver'
 import { ClassDriver } from '@instar/host'
-import { FolderVolumes, ProgramDriver, ProgramRunner } from '@instar/program'
+import { createLiveEnvironment, FolderVolumes, ProgramDriver, ProgramRunner } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
@@ -112,12 +112,14 @@ const asProgram: Subject = {
     const { paths, shared, host } = createClassDriver(folder, exits, () => {
       throw new Error('a program without a module of its own needs no host')
     })
-    const runner = new ProgramRunner({
-      launcher: new Launcher({ directory: paths.commands, log }),
-      folderOf: () => Promise.resolve(folder),
-      stateDirectory: paths.state,
-      volumes: new FolderVolumes(paths, () => ({}))
-    })
+    const runner = new ProgramRunner(
+      createLiveEnvironment({
+        launcher: new Launcher({ directory: paths.commands, log }),
+        folderOf: () => Promise.resolve(folder),
+        stateDirectory: paths.state,
+        volumes: new FolderVolumes(paths, () => ({}))
+      })
+    )
     async function add(amount: number): Promise<[number, number]> {
       await runner.gate.opened(signal)
       const lease = runner.gate.enter('any', () => undefined)

@@ -12,7 +12,7 @@ import {
 import { stepPlansOf, type RepairOptions, type Source } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { migrationsOf } from '../../packages/program/src/switch/migrations.js'
-import type { ProgramJob } from '../../packages/program/src/launch/program-commands.js'
+import type { ProgramJob } from '../../packages/program/src/launch/environment.js'
 import { programOf, type StepFile } from './sources.js'
 import { after, folder, promote, release, thenMs } from './stories.js'
 import { stateOf } from './world.js'

@@ -18,6 +18,7 @@ import {
   processesOf,
   readyProbeMethod,
   routelessBundleId,
+  unlessAborted,
   type CodeFacts,
   type HostPlan,
   type OldState,
@@ -52,8 +53,11 @@ import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from '
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
 import type { SampledRead } from './replay/answer.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
+import { decideBackup } from './supervisor/queries.js'
+import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
+import type { FirstStartOutcome } from './supervisor/state.js'
 import { switchProgram } from './switch/switch-program.js'
-import { jobOf, type ProgramSwitch } from './switch/switch-steps.js'
+import { assertSwitchable, jobOf, type ProgramSwitch } from './switch/switch-steps.js'
 
 /** Runs the code in a program's module. The driver of classes can do that. It reports the exits of its host itself. */
 interface ModuleHost extends Driver {
@@ -76,10 +80,17 @@ export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has switched that off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
+  /** Runs once for each switch whose result has `isMigrating`. */
+  readonly onFirstStart?: (version: number, outcome: FirstStartOutcome) => void
   readonly log: Logger
 }
 
 type Order = Pick<ProgramSwitch, 'plan' | 'clock' | 'signal' | 'whileClosed' | 'onRecord'>
+
+interface Closed<T> {
+  readonly result: T
+  readonly pauseMs: number
+}
 
 interface Serving extends Served {
   readonly program: RunningProgram
@@ -96,8 +107,6 @@ export class ProgramDriver implements Driver {
   /** The routes of each module's bundle that a host has read. */
   readonly #routes = new Map<string, FacadeDescription['methods']>()
   readonly #execs: Execs
-  /** The processes that the operator wants to restart. */
-  readonly #restarts: string[] = []
   /** The last plan for the version of the data, even if its program has never started. */
   #tried: HostPlan | undefined
   #last: Serving | undefined
@@ -108,6 +117,10 @@ export class ProgramDriver implements Driver {
   #warnings: readonly string[] = []
   /** Says why the last change of the release did not overlap, although its authors allow that. */
   #noOverlap: string | undefined
+  #firstStart: Promise<FirstStartOutcome> | undefined
+  #firstStartReported = Promise.resolve()
+  /** The last failure of a rollback that the stop of the bad release has not mended. */
+  #lastingFailure: Failure | undefined
   #hostStart: Promise<void> | undefined
   #tidying = { stop: new AbortController(), done: Promise.resolve() }
 
@@ -131,7 +144,9 @@ export class ProgramDriver implements Driver {
 
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
-    return [this.#init.runner.leavingWords, this.#noOverlap, ...this.#warnings].filter(each => each !== undefined)
+    const { leavingWords, started } = this.#init.runner
+    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#warnings]
+    return all.filter(each => each !== undefined)
   }
 
   lastServed(): Served | undefined {
@@ -142,28 +157,18 @@ export class ProgramDriver implements Driver {
     return this.#asSwitch(() => this.#switch(plan, options))
   }
 
-  whileClosed<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly pauseMs: number }> {
-    return this.#asSwitch(async () => {
-      if (!this.#isUp || this.#last === undefined)
-        throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
-      if (this.#execs.count > 0)
-        throw new InstarError(
-          'BadInput',
-          'A command of `instar exec` may be changing the data: try again when it has ended.'
-        )
-      const { plan } = this.#last
-      let working: Promise<T> | undefined
-      // The program must start again even if the work fails.
-      const switched = await this.#switch(plan, {}, async () => {
-        working = work()
-        await Promise.allSettled([working])
-      })
-      // The core has not ordered this switch, so it learns only here that the program is down.
-      if (!switched.ok && !switched.restored) this.#report({ plan, cause: switched.error.message })
-      if (!switched.ok) throw switched.error
-      invariant(working !== undefined, 'a successful switch has closed the state')
-      return { result: await working, pauseMs: switched.timings.pauseMs }
-    })
+  async whileClosed<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<Closed<T>> {
+    for (;;) {
+      // The wait takes no turn, so that a halt or a repair can pass.
+      await this.awaitFirstStart(signal)
+      const closed = await this.#asSwitch(() => this.#maybeClose(work))
+      if (closed !== undefined) return closed
+    }
+  }
+
+  /** Waits until a stop of the program would interrupt no first start (R25). @throws if `signal` aborts */
+  async awaitFirstStart(signal: AbortSignal = this.#stopping.signal): Promise<void> {
+    await unlessAborted(this.#firstStartReported, signal)
   }
 
   /** Lists the processes of the program, or only the one with this name. @throws InstarError BadInput if there is none */
@@ -179,12 +184,12 @@ export class ProgramDriver implements Driver {
 
   /** Makes the next switch restart one process, or all. @throws InstarError BadInput */
   markForRestart(name?: string): void {
-    this.#restarts.push(...this.processes(name).map(each => each.name))
+    this.#init.runner.markForRestart(this.processes(name).map(each => each.name))
   }
 
   /** Runs a command of the operator, after any switch that has begun. @throws InstarError */
   async exec(request: ExecRequest, signal: AbortSignal): Promise<Exec> {
-    const tidy = () => this.#inTurn(async () => this.#execs.count === 0 && this.#execs.end(''))
+    const tidy = () => this.#inTurn(async () => this.#execs.isIdle && this.#execs.end(''))
     try {
       const enter = () => enterForExec(this.#init, this.#tried, this.#stopping.signal)
       const exec = await this.#inTurn(() => this.#execs.start(request, signal, enter))
@@ -292,6 +297,46 @@ export class ProgramDriver implements Driver {
     })
   }
 
+  /** Returns undefined if another first start has begun meanwhile. */
+  async #maybeClose<T>(work: () => Promise<T>): Promise<Closed<T> | undefined> {
+    if (!this.#isUp || this.#last === undefined)
+      throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
+    const { plan, program } = this.#last
+    const decision = decideBackup(program.processes.state)
+    if (decision === 'wait') return undefined
+    if (decision === 'refuse')
+      throw new InstarError(
+        'BadInput',
+        'A command of `instar exec` may be changing the data: try again when it has ended.'
+      )
+    let working: Promise<T> | undefined
+    // The program must start again even if the work fails.
+    const switched = await this.#switch(plan, {}, async () => {
+      working = work()
+      await Promise.allSettled([working])
+    })
+    // The core has not ordered this switch, so it learns only here that the program is down.
+    if (!switched.ok && !switched.restored) this.#report({ plan, cause: switched.error.message })
+    if (!switched.ok) throw switched.error
+    invariant(working !== undefined, 'a successful switch has closed the state')
+    return { result: await working, pauseMs: switched.timings.pauseMs }
+  }
+
+  /** Reports the outcome of the first start that an upgrade has begun. Returns whether there is one. */
+  #followFirstStart({ job, processes }: RunningProgram): boolean {
+    const { firstStart } = processes
+    if (firstStart === undefined || firstStart === this.#firstStart) return false
+    this.#firstStart = firstStart
+    this.#firstStartReported = firstStart.then(outcome =>
+      this.#inTurn(async () => {
+        // The core must get the result of the last switch first.
+        await nextTurn()
+        if (!this.#stopping.signal.aborted) this.#init.onFirstStart?.(job.version, outcome)
+      })
+    )
+    return true
+  }
+
   async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
     const { log } = this.#init
     const signal = AbortSignal.any([this.#stopping.signal, ...(options.signal ? [options.signal] : [])])
@@ -305,7 +350,8 @@ export class ProgramDriver implements Driver {
     try {
       const meta = await this.#serve({ plan, clock, signal, whileClosed, onRecord })
       log.info({ plan: plan.plan, ...clock.timings() }, 'the program runs its new plan')
-      return { ok: true, meta, building: new Map(), timings: clock.timings() }
+      const isMigrating = this.#last !== undefined && this.#followFirstStart(this.#last.program)
+      return { ok: true, meta, isMigrating, building: new Map(), timings: clock.timings() }
     } catch (thrown) {
       const error = toDriverError(thrown, signal)
       log.warn(
@@ -344,18 +390,43 @@ export class ProgramDriver implements Driver {
     if (problem !== undefined) throw new InstarError('StateDamaged', problem)
     const init = { ...this.#place(), ...order, runner, values: config() }
     new Configs(init.values).assertFits(configOfProgram(plan))
-    if (!hasTranslators(plan)) await this.#readRoutes(plan, signal)
     const [last, { version }] = [this.#last, plan.object]
     if (this.#execs.blockedVersion === version)
       throw new InstarError('ProcessNotStarted', 'The program starts when the command of `instar exec` has ended.')
     if (runner.started?.job.version !== version) await this.#execs.end(`it switches to version ${version}`)
-    const keeps = () => runner.keeps(jobOf(init, plan.object), this.#restarts.splice(0), () => host.close())
-    if (whileClosed === undefined && (await keeps()) && last !== undefined) {
+    const reconcile = () => runner.reconcile(jobOf(init, plan.object), () => host.close())
+    if (whileClosed === undefined && (await reconcile()) && last !== undefined) {
       // The host of translators changes the record itself.
       if (hasTranslators(plan)) return this.#release(plan, last.meta, { signal, onStage: clock.reached })
+      await this.#readRoutes(plan, signal)
       await host.close()
       return this.#release(plan, await closing(await StateRecord.open(init), record => record.settle()))
     }
+    await assertSwitchable({ ...init, meta: runner.hasSurvivors ? last?.meta : undefined })
+    return this.#replace(init).catch((thrown: unknown) => this.#maybeStopAndReplace(init, thrown))
+  }
+
+  /** Repeats a rollback whose preparation may have lacked something that the bad release holds, such as all processes or a port (R27). */
+  async #maybeStopAndReplace(init: ProgramSwitch, thrown: unknown): Promise<StateMeta> {
+    const { runner, host, log } = this.#init
+    const failure = toDriverError(thrown, init.signal)
+    const isRollback = init.plan.rollBack !== undefined && runner.started?.job.version !== init.plan.object.version
+    if (!isRollback || !runner.hasSurvivors || !shouldStopFirst(failure, this.#lastingFailure)) throw thrown
+    log.warn(`stopping the program before its rollback is prepared: ${failure.message}`)
+    init.clock.hold()
+    await host.close()
+    await runner.stop()
+    return this.#replace(init).catch((again: unknown) => {
+      this.#lastingFailure = toDriverError(again, init.signal)
+      throw again
+    })
+  }
+
+  /** Stops the running program, if any, and starts that of a plan. */
+  async #replace(init: ProgramSwitch): Promise<StateMeta> {
+    const [{ host }, last] = [this.#init, this.#last]
+    const { plan, clock, signal, whileClosed } = init
+    if (!hasTranslators(plan)) await this.#readRoutes(plan, signal)
     if (!this.serving) clock.hold()
     clock.reached('spawned')
     if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#stopTidying()
@@ -370,6 +441,7 @@ export class ProgramDriver implements Driver {
       },
       release: recorded => this.#release(plan, recorded)
     })
+    if (plan.rollBack !== undefined) this.#lastingFailure = undefined
     clock.reached('activated')
     return meta
   }

@@ -28,6 +28,8 @@ export function createJob(root: string, fields: Partial<ProgramPlan> = {}, folde
     launcher: { sandbox: {} as Sandbox },
     folderOf: (bundle: string) => Promise.resolve(join(root, bundle)),
     stateDirectory: join(root, 'state'),
+    shownDirectory: join(root, 'state'),
+    outsideAccess: 'write' as const,
     volumes: volumes as FolderVolumes,
     values: {},
     signal: new AbortController().signal

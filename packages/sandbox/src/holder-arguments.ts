@@ -26,7 +26,7 @@ export interface NamespacesInit {
   /** The roots by their names. No other namespaces may have one of these directories. */
   readonly roots: ReadonlyMap<string, RootLayers>
   /** Whether the changes to the roots need not survive a power cut. */
-  readonly isVolatile: boolean
+  readonly isVolatile?: boolean
   /** With this list, the network has a way out, and these ports lead in. */
   readonly ports?: readonly DirectPort[] | undefined
 }

@@ -74,7 +74,7 @@ async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): 
   let interrupts = 0
   const release = io.onInterrupt(() => {
     if (++interrupts > 1) return io.exit(interruptedExitCode)
-    io.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
+    io.line('Stopping after the running calls and migrations have ended. Press Ctrl-C again to stop immediately.')
     firstInterrupt.resolve(undefined)
   })
   try {

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { access, constants, lstat, open, stat, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { closing, durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
+import { closing, durationWords, firstStartWait, InstarError, sizeWords, unlessMissing } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -41,7 +41,10 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
   const { folder, version, pauseMs, coverage } = await withPeer(
     options,
     io,
-    client => client.copyForBackup(),
+    async client => {
+      if ((await client.status()).host.isInFirstStart) io.line(`The backup waits, because ${firstStartWait.words}.`)
+      return client.copyForBackup()
+    },
     'endless'
   )
   io.line(`Calls have waited for ${durationWords(pauseMs)}. Writing ${name}.`)

@@ -38,7 +38,9 @@ function addPeerStop(peer: Command): void {
     .run(async (io, options: PeerOptions) => {
       const startMs = io.now()
       const progress = setInterval(() => {
-        io.line(`The peer is still stopping after ${durationWords(io.now() - startMs)}, because calls are running.`)
+        io.line(
+          `The peer is still stopping after ${durationWords(io.now() - startMs)}, because calls are running, or a new release may be migrating.`
+        )
       }, progressEveryMs)
       try {
         await withPeer(options, io, client => client.stop())

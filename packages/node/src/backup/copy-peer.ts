@@ -83,7 +83,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
   const to = dataPaths(join(from.root, folder))
   const whileClosed = async (work: () => Promise<BackupIndex>) =>
-    engine.state.isWithoutService ? { result: await work(), pauseMs: 0 } : driver.whileClosed(work)
+    engine.state.isWithoutService ? { result: await work(), pauseMs: 0 } : driver.whileClosed(work, signal)
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
     const roots = init.volumes.roots()

@@ -234,6 +234,7 @@ export class Performer {
         ok: true,
         stateVersion: result.meta.current,
         steps: result.meta.steps,
+        ...(result.isMigrating && { isMigrating: true }),
         building
       })
       // Report the old states after the switch result, because measuring their sizes is slow.

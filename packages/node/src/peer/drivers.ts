@@ -6,6 +6,7 @@ import { ReadSample } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
   ContainerFiles,
+  createLiveEnvironment,
   DatabaseWatch,
   FolderVolumes,
   Ports,
@@ -46,7 +47,7 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   const databaseWatch = new DatabaseWatch(() => serviceConfig.values)
   /** The last lines of the program or migration that failed last. */
   const failed: { output?: ProgramOutput } = {}
-  const runner = new ProgramRunner(
+  const environment = createLiveEnvironment(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
       ...{ databaseWatch, members, containers },
@@ -55,13 +56,14 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
       history: new ProcessHistory(paths.processes),
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
-    watchdog,
     ports
   )
+  const runner = new ProgramRunner(environment, watchdog)
   const sample = config.replay ? new ReadSample(monoMs) : undefined
   const programs = new ProgramDriver({
     ...{ ...shared, runner, log, network: config.network, config: () => serviceConfig.values },
     sample: sample && (() => sample.reads()),
+    onFirstStart: (version, outcome) => input({ fact: 'firstStartEnded', version, outcome }),
     onExit: exit => {
       const { plan, cause, crash } = exit
       const fault = { className: plan.className, version: plan.object.version, role: 'object', method: '' } as const
@@ -86,7 +88,7 @@ function chooseDriver(classes: Driver, programs: Driver): Driver {
     },
     probe: (probe, signal) => chosen.probe(probe, signal),
     keepStates: (stay, isAsked) => chosen.keepStates(stay, isAsked),
-    whileClosed: work => chosen.whileClosed(work),
+    whileClosed: (work, signal) => chosen.whileClosed(work, signal),
     checkConfig: values => chosen.checkConfig(values),
     unreadConfig: values => chosen.unreadConfig(values),
     lastServed: () => chosen.lastServed(),

@@ -82,7 +82,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const hostRecord = new HostRecord(paths.hosts, log)
   const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
     const isCrash = crash !== undefined && !health.excusesFailure()
-    const blame = isCrash && { crash: true as const, ...defined(crash) }
+    const blame = isCrash ? { crash: true as const, ...defined(crash) } : defined({ isFirstStart: crash?.isFirstStart })
     input({ fact: 'hostExited', plan: plan.plan, cause: toReason('hostEnded', cause, process), ...blame })
   }
   const shared = { scratch, onExit, dataProblem: () => dataWatch.problem() }

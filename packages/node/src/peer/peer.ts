@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, instarVersion, isSwitching, noClass } from '@instar/core'
+import { firstStartWait, InstarError, instarVersion, isInFirstStart, isSwitching, noClass } from '@instar/core'
 import type { RunningListener } from '@instar/gateway'
 import { installedPaths, isHostCommand, endOrphans } from '@instar/host'
 import { findState } from '@instar/driver'
@@ -23,6 +23,8 @@ import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
 const releaseMs = 10_000
+/** Systemd kills the peer after ten minutes, and the program needs time to save its data too. */
+const firstStartWaitMsMax = 300_000
 
 /**
  * Opens a data directory and creates a peer with it. The peer starts to work only when `start` is called.
@@ -309,8 +311,20 @@ export class Peer {
     if (this.#stopping.signal.aborted) throw new InstarError('Stopped', 'The peer was stopped while it started.')
   }
 
+  /** The service keeps serving meanwhile. An earlier stop would make the next start set its latest writes aside (R25). */
+  async #awaitFirstStart(): Promise<void> {
+    const { log, programs, engine } = this.#parts
+    log.warn(`the peer stops later, because ${firstStartWait.words}`)
+    // After a timeout or a failed write, the journal still shows an unfinished first start.
+    await programs
+      .awaitFirstStart(AbortSignal.timeout(firstStartWaitMsMax))
+      .then(() => engine.settled())
+      .catch(() => undefined)
+  }
+
   async #stopParts(): Promise<void> {
     const parts = this.#parts
+    if (isInFirstStart(parts.engine.state)) await this.#awaitFirstStart()
     parts.reporter.stopping()
     // Stop the parts in this order: first decisions, then calls, then the service, and the network last.
     this.#stopping.abort()

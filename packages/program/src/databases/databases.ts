@@ -30,7 +30,9 @@ import { stateError } from '@instar/simulator-runtime/host'
 import { createRedaction, describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { configOf, inheritedEnvironment } from '../launch/command-line.js'
 import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
-import { launch, mentionsFullDisk, syncChanges, untilExit, type ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { mentionsFullDisk, syncChanges, untilExit } from '../launch/job.js'
+import { launch } from '../launch/launch.js'
 
 /** Says whose rows the databases hold. */
 interface Contents {
@@ -306,7 +308,7 @@ export async function runAfterRestore(job: ProgramJob): Promise<void> {
   const begunMs = Date.now()
   const exit = await untilExit(await launch(job, job.program.afterRestore, { source: 'migration' }), job.signal)
   // The peer records next that the command has run, so a power cut must not undo its work.
-  if (exit.code === 0) return job.copyOf === undefined ? syncChanges(job, begunMs) : undefined
+  if (exit.code === 0) return job.isDurable ? syncChanges(job, begunMs) : undefined
   const how = describeProcessExit(exit)
   const message = `The command that version ${job.version} runs after a restore failed: ${how}.`
   throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message, { detail: { how } })

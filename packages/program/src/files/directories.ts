@@ -122,7 +122,9 @@ export async function syncTree(path: string | Buffer, signal: AbortSignal, since
   if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs)
   signal.throwIfAborted()
   const found = lstatSync(path)
-  if (found.isDirectory()) for (const name of await entriesOf(path)) await syncTree(inside(path, name), signal, sinceMs)
+  // A process in its first start may delete entries meanwhile.
+  for (const name of found.isDirectory() ? await entriesOf(path) : [])
+    await syncTree(inside(path, name), signal, sinceMs).catch(unlessMissing)
   if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await noLinks.sync(path)
 }
 

@@ -135,6 +135,11 @@ export class FolderVolumes {
     return this.#names().flatMap(name => listSetAside(storeOf(this.#realOf(name))))
   }
 
+  /** Validates the folders of a program, and changes nothing. */
+  assertUsable(program: Declared): void {
+    for (const name of foldersOf(program)) this.#assertUsable(name)
+  }
+
   /** Checks the bindings that `values` would change. @throws InstarError BadInput */
   assertBindable(values: ConfigValues): void {
     const present = this.#config()
@@ -300,8 +305,7 @@ export class FolderVolumes {
   async #settle(name: string): Promise<void> {
     if (this.#isCopy) return
     const [directory, values] = [this.#realOf(name), this.#config()]
-    const flaw = this.#flawOf(name, values)
-    if (flaw !== undefined) throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${flaw}.`)
+    this.#assertUsable(name)
     const folder = this.#wanted(name, values)
     if (!existsSync(directory) || !existsSync(folder)) {
       await noLinks.makeFolder(join(directory, 'data'))
@@ -310,6 +314,11 @@ export class FolderVolumes {
     if (folder === this.#present(name)) return noLinks.makeFolder(storeOf(directory))
     await discardSnapshot(directory)
     await bind(directory, folder)
+  }
+
+  #assertUsable(name: string): void {
+    const flaw = this.#flawOf(name, this.#config())
+    if (flaw !== undefined) throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${flaw}.`)
   }
 
   /** Says why a volume cannot have the folder that `values` name, and what to do. */

@@ -5,11 +5,11 @@ import { isInside, type DataPaths } from '@instar/disk'
 import { dataFolderOf } from './binding.js'
 import type { FolderVolumes } from './folder-volumes.js'
 
-/** A program on the real data, or on a rehearsal's copy. */
+/** A program with the folders of its environment. */
 export interface VolumesJob {
   readonly program: ProgramPlan
   readonly stateDirectory: string
-  readonly copyOf?: string
+  readonly outsideAccess: 'write' | 'read'
   readonly overlays?: ReadonlyMap<string, unknown> | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly folderOf: (bundle: string) => Promise<string>
@@ -17,10 +17,16 @@ export interface VolumesJob {
 }
 
 /** Returns the folders that a job may change, by the names of their volumes. */
-export function foldersOfJob({ program, stateDirectory, copyOf, volumes, overlays }: VolumesJob): Map<string, string> {
+export function foldersOfJob({
+  program,
+  stateDirectory,
+  outsideAccess,
+  volumes,
+  overlays
+}: VolumesJob): Map<string, string> {
   const folders = new Map([['data', dataFolderOf(stateDirectory)]])
   for (const { name, path, copy } of volumes?.mountsOf(program) ?? [])
-    if (copyOf === undefined || copy !== undefined) folders.set(name, copy ?? path)
+    if (outsideAccess === 'write' || copy !== undefined) folders.set(name, copy ?? path)
   for (const name of overlays?.keys() ?? []) folders.delete(name)
   return folders
 }

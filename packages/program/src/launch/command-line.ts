@@ -21,7 +21,6 @@ interface Values {
   readonly config: ConfigValues
   /** The names of all values that the program has declared, including optional ones that are not set. */
   readonly configNames: readonly string[]
-  readonly isRehearsal: boolean
   readonly databases: DatabaseValues
   /** The file of a command that saves or restores a database. */
   readonly file?: string | undefined
@@ -47,7 +46,7 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  * template.
  */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
-  const { data, config, isRehearsal, fillMembers = text => text } = values
+  const { data, config, fillMembers = text => text } = values
   const known = new Map(
     Object.entries({
       ...config,
@@ -77,8 +76,7 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
       ...(image === undefined && implied),
       ...Object.fromEntries(
         Object.entries(env).flatMap(([name, text]) => (isUnset(text) ? [] : [[name, fill(text)] as const]))
-      ),
-      ...defined({ INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
+      )
     }
   }
 }

@@ -1,8 +1,7 @@
-import { randomUUID } from 'node:crypto'
-import { mkdir, rename, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { fillMembers, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
-import { loopback, portInside, type Address, type BoundEndpoint } from '../network/ports.js'
+import type { Address } from '../network/ports.js'
 
 /** One entry of the file `{members}`. `endpoints` has a `host:port` for each endpoint that is open to the program. */
 export interface ProgramMember {
@@ -34,11 +33,12 @@ const sandboxFolder = '/instar/members'
 interface Job {
   readonly launcher: { readonly sandbox?: unknown }
   readonly program: ProgramPlan
-  readonly version: number
-  readonly stateDirectory: string
-  readonly copyOf?: string
-  readonly members?: MemberSource | undefined
-  readonly endpoints: () => Promise<readonly BoundEndpoint[]>
+}
+
+/** The members of this moment, and the folder whose file {@link membersFileName} stays current. */
+export interface MemberList {
+  readonly folder: string
+  readonly list: readonly ProgramMember[]
 }
 
 /** What one command sees of the members. */
@@ -48,21 +48,12 @@ interface MemberView {
   readonly fill: (text: string) => string
 }
 
-/** Prepares the members for a command. A rehearsed program is the only member, and its addresses lead straight to its own ports. */
-export async function viewOfMembers(job: Job): Promise<MemberView> {
-  const { members, version, copyOf } = job
-  if (members === undefined || membersPlaceholdersOf(job.program).length === 0) return { read: [], fill: text => text }
-  const folder = copyOf === undefined ? members.folder : join(dirname(job.stateDirectory), 'members')
+/** Prepares the members for a command, if its program names them. */
+export async function viewOfMembers(job: Job, listMembers: () => Promise<MemberList | undefined>): Promise<MemberView> {
+  const members = membersPlaceholdersOf(job.program).length === 0 ? undefined : await listMembers()
+  if (members === undefined) return { read: [], fill: text => text }
+  const { folder, list } = members
   await mkdir(folder, { recursive: true })
-  let list = members.list()
-  if (copyOf !== undefined) {
-    const ports = new Map((await job.endpoints()).map(each => [each.name, portInside(each)]))
-    list = members.listAlone(version, name => `${loopback}:${ports.get(name)}`)
-    // Another process of the program may be reading the file.
-    const next = join(folder, randomUUID())
-    await writeFile(next, JSON.stringify(list))
-    await rename(next, join(folder, membersFileName))
-  }
   const path = join(job.launcher.sandbox === undefined ? folder : sandboxFolder, membersFileName)
   return { read: [{ from: folder, to: sandboxFolder }], fill: text => fillFrom(list, path, text) }
 }

@@ -2,7 +2,7 @@ import { realpath } from 'node:fs/promises'
 import { lstatSync, realpathSync } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { getsDataFolder, InstarError, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { getsDataFolder, InstarError, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from '../files/binding.js'
 import { isClosed, isDataFolderUnused } from '../files/directories.js'
 import type { FolderVolumes, VolumeMount } from '../files/folder-volumes.js'
@@ -19,7 +19,8 @@ interface Place {
   readonly process: ProcessPlan
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
-  readonly copyOf?: string
+  readonly shownDirectory: string
+  readonly outsideAccess: 'write' | 'read'
   readonly overlays?: ReadonlyMap<string, unknown> | undefined
   readonly values: ConfigValues
   readonly volumes?: FolderVolumes | undefined
@@ -35,7 +36,7 @@ interface ProgramView {
 }
 
 /**
- * Returns the folders of one command. A rehearsal sees its copy at the path of the real data.
+ * Returns the folders of one command.
  *
  * @param work a further folder in which the command may write
  * @param shown further folders that it may read
@@ -46,42 +47,38 @@ export async function viewOfProgram(
   work?: string,
   shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
 ): Promise<ProgramView> {
-  const { launcher, program, folderOf, stateDirectory, copyOf } = place
+  const { launcher, program, folderOf, stateDirectory, shownDirectory } = place
   const isNamed = JSON.stringify([words, place.process.env]).includes('{previous}')
   const release = await folderOf(place.process.bundle)
   const previous = isNamed && program.previous !== undefined ? await folderOf(program.previous) : undefined
-  const data = dataFolderOf(copyOf ?? stateDirectory)
+  const data = dataFolderOf(shownDirectory)
   const folders = place.volumes?.mountsOf(program) ?? []
-  if (launcher.sandbox === undefined) {
-    invariant(copyOf === undefined, 'a program is rehearsed only in a sandbox')
-    return { cwd: release, data, folders, previous, reach: {} }
-  }
+  if (launcher.sandbox === undefined) return { cwd: release, data, folders, previous, reach: {} }
   const root = rootNameOf(program, place.process)
   const files = await realpath(release)
   const read = [{ from: files, to: releasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
   // During an overlap, the peer copies and moves the data folder while programs run. A write to it could get lost.
-  const isReadOnly =
-    program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(copyOf ?? stateDirectory)
+  const isReadOnly = program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(shownDirectory)
   const ofData = isReadOnly ? read : write
   ofData.push({ from: dataFolderOf(stateDirectory), to: data })
   if (work !== undefined) write.push({ from: work, to: work })
+  const outside = { read, write }[place.outsideAccess]
   for (const { path, copy } of folders) {
-    // A kept folder has no copy, so a rehearsal may only read it.
-    const mounts = copyOf !== undefined && copy === undefined ? read : write
+    const mounts = copy === undefined ? outside : write
     mounts.push({ from: copy ?? path, to: path })
   }
   const own = furtherMountsOf(place).map((each, i) => {
     const to = root === undefined ? each.to : `/instar/mounts/${i}`
-    ;(each.isWritable && copyOf === undefined ? write : read).push({ from: realpathSync.native(each.from), to })
+    ;(each.isWritable ? outside : read).push({ from: realpathSync.native(each.from), to })
     return { from: to, to: each.to }
   })
   const snapshots = [data, ...folders.map(each => each.path)]
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
   const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))
-  const reach = { read, write, overlays, hide: snapshots, isRehearsal: copyOf !== undefined }
+  const reach = { read, write, overlays, hide: snapshots }
   const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
   if (root === undefined) return view
   const { container, uid = 0, gid = 0 } = place.process.image ?? {}
@@ -93,14 +90,20 @@ export async function viewOfProgram(
   )
 }
 
-/** Lists the operator's mounts, and the time zone of a container. @throws InstarError ProcessNotStarted */
-function furtherMountsOf({ process, values, volumes, launcher }: Place) {
-  const mounts = ownMountsOf(values, process.name)
-  for (const each of mounts) {
+/** Validates the operator's mounts for a process. @throws InstarError ProcessNotStarted */
+export function assertMountsUsable({ process, values, volumes, launcher }: Place): void {
+  for (const each of ownMountsOf(values, process.name)) {
     const flaw = flawOfMount(each, values, volumes?.closedFolders() ?? [], launcher.sandbox?.write)
     if (flaw !== undefined)
       throw new InstarError('ProcessNotStarted', `The mount at ${each.to} cannot be used, because ${flaw}.`)
   }
+}
+
+/** Lists the operator's mounts, and the time zone of a container. @throws InstarError ProcessNotStarted */
+function furtherMountsOf(place: Place) {
+  assertMountsUsable(place)
+  const { process, values } = place
+  const mounts = ownMountsOf(values, process.name)
   const zone = process.image?.container && machineZone()
   return zone ? [{ from: zone.file, to: zone.file, isWritable: false }, ...mounts] : mounts
 }

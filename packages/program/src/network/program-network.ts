@@ -7,7 +7,7 @@
 //
 // Each container has such a network for itself. A bridge connects them, and the peer calls them from the bridge's address.
 //
-// The network of a rehearsal has one opening through which a host queries the main endpoint, and doors to the copies of its databases.
+// Without an uplink, a network has only its published endpoints, and doors to the copies of its databases.
 
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -47,8 +47,9 @@ interface NetworkJob extends DoorsJob {
   readonly launcher: Pick<Launcher, 'openNamespaces' | 'sandbox'>
   readonly version: number
   readonly folderOf: (bundle: string) => Promise<string>
-  readonly copyOf?: string
-  readonly databaseCopies?: readonly DatabaseCopy[]
+  readonly hasUplink: boolean
+  readonly publish: (endpoints: readonly BoundEndpoint[]) => readonly BoundEndpoint[]
+  readonly databaseCopies: readonly DatabaseCopy[]
   readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly containers?: ContainerFiles | undefined
@@ -78,27 +79,32 @@ const udpQuietMs = 120_000
  * @throws InstarError ProcessNotStarted
  */
 export async function openNetwork(job: NetworkJob): Promise<ProgramNetwork | undefined> {
-  if (job.copyOf === undefined && !hasPrivateNetwork(job.program)) return undefined
-  return open(job, await job.endpoints(), await rootsOf(job))
+  if (job.hasUplink && !hasPrivateNetwork(job.program)) return undefined
+  return open(job, job.publish(await job.endpoints()), await rootsOf(job))
 }
 
 /** Does the same for a single command, which needs no endpoints. */
 export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
-  const { program, databaseCopies = [], overlays = new Map() } = job
+  const { program, databaseCopies, overlays = new Map() } = job
   const isNeeded = hasPrivateNetwork(program) || databaseCopies.length + overlays.size > 0
   return isNeeded ? open(job, [], await rootsOf(job)) : undefined
 }
 
 /** Finds out whether this machine allows the network of a program. Another program may run meanwhile. @throws InstarError ProcessNotStarted */
 export async function assertNetworkPossible(job: NetworkJob): Promise<void> {
+  await assertMachineFits(job)
+  if (job.hasUplink && hasPrivateNetwork(job.program)) await (await open(job, [], new Map())).close()
+}
+
+/** Validates the addresses of a program, and the devices of these processes. It starts no process. @throws InstarError ProcessNotStarted */
+export async function assertMachineFits(job: NetworkJob, processes = processesOf(job.program)): Promise<void> {
   if (!hasPrivateNetwork(job.program)) return
   const endpoint = (await job.endpoints()).find(each => isIPv6(each.host) && each.host !== '::')
   if (endpoint !== undefined)
     throw refusal(job, `that has only IPv4: run \`instar service endpoint bind ${endpoint.name}\` with an IPv4 address`)
-  const devices = processesOf(job.program).flatMap(each => Object.values(each.image?.container?.devices ?? {}))
+  const devices = processes.flatMap(each => Object.values(each.image?.container?.devices ?? {}))
   const missing = devices.find(path => !existsSync(path))
   if (missing !== undefined) throw refusal(job, `this machine has no device ${missing}: connect it, or load its driver`)
-  await (await open(job, [], new Map())).close()
 }
 
 async function open(
@@ -106,7 +112,7 @@ async function open(
   endpoints: readonly BoundEndpoint[],
   roots: ReadonlyMap<string, RootLayers>
 ): Promise<ProgramNetwork> {
-  const { program, copyOf, databaseCopies = [] } = job
+  const { program, hasUplink, databaseCopies } = job
   const fail = (cause: unknown): never => {
     throw refusal(job, messageOf(cause), cause)
   }
@@ -126,17 +132,17 @@ async function open(
     for (const network of [namespaces, ...bridged.values()]) {
       const doors = new Doors(job, network, network === namespaces && hasContainers(program) ? gateway : undefined)
       relays.push(doors)
-      if (copyOf === undefined) await doors.open()
+      if (hasUplink) await doors.open()
       for (const copy of databaseCopies)
         relays.push(await listenInside(network, { ...copy, host: loopback }, copy.connect))
     }
-    for (const endpoint of endpoints.filter(each => (copyOf ? each.name === mainEndpoint : !isDirect(each)))) {
+    for (const endpoint of endpoints.filter(each => !isDirect(each))) {
       const server = relay(createServer(), () => connect(endpoint))
       relays.push(server)
-      await once(server.listen(copyOf ? 0 : endpoint.port, loopback), 'listening')
+      await once(server.listen(endpoint.port, loopback), 'listening')
       if (endpoint.name === mainEndpoint) mainPort = (server.address() as AddressInfo).port
     }
-    for (const endpoint of endpoints.filter(each => copyOf === undefined && isRelayed(program, each))) {
+    for (const endpoint of endpoints.filter(each => isRelayed(program, each))) {
       const target = { host: addressOf(program, endpoint.process), port: portInside(endpoint) }
       const door = relayDatagrams(createSocket('udp4'), () => namespaces.bind('0.0.0.0', 0), target, udpQuietMs)
       relays.push(door)
@@ -151,26 +157,21 @@ async function open(
 
 /** Returns the shared namespaces, and the networks of the containers by their addresses. */
 async function openNamespaces(
-  { launcher, program, copyOf }: NetworkJob,
+  { launcher, program, hasUplink }: NetworkJob,
   endpoints: readonly BoundEndpoint[],
   roots: ReadonlyMap<string, RootLayers>
 ): Promise<readonly [Namespaces, ReadonlyMap<string, Namespaces>]> {
-  const isVolatile = copyOf !== undefined
   const direct = endpoints.filter(each => isDirect(each) && !isRelayed(program, each))
   const portsAt = (address: string) =>
-    isVolatile ? undefined : direct.filter(each => addressOf(program, each.process) === address).flatMap(toDirectPorts)
-  if (!hasContainers(program))
-    return [await launcher.openNamespaces({ roots, ports: portsAt(loopback), isVolatile }), new Map()]
+    direct.filter(each => addressOf(program, each.process) === address).flatMap(toDirectPorts)
+  if (!hasContainers(program)) return [await launcher.openNamespaces({ roots, ports: portsAt(loopback) }), new Map()]
   const users = launcher.sandbox && (await useFileHelper())
-  // A rehearsal never gets the machine's network.
-  const hasOwn = ({ networkOf, hostNetwork }: Container = {}) => networkOf === undefined && (isVolatile || !hostNetwork)
+  const hasOwn = ({ networkOf, hostNetwork }: Container = {}) => networkOf === undefined && !(hasUplink && hostNetwork)
   const addresses = processesOf(program).flatMap(each =>
     hasOwn(each.image?.container) ? addressOf(program, each.name) : []
   )
-  const first = launcher.openNamespaces({ roots, users, isVolatile })
-  const others = addresses.map(each =>
-    launcher.openNamespaces({ roots: new Map(), users, isVolatile, ports: portsAt(each) })
-  )
+  const first = launcher.openNamespaces({ roots, users })
+  const others = addresses.map(each => launcher.openNamespaces({ roots: new Map(), users, ports: portsAt(each) }))
   const opened = await Promise.allSettled([first, ...others])
   try {
     const [shared, ...own] = await Promise.all([first, ...others])
@@ -246,7 +247,7 @@ function hostsOf(program: ProgramPlan): string {
 
 /** Returns the files in /etc that describe the network of a container, by their paths. */
 export function networkFilesOf(
-  { program, copyOf }: NetworkJob,
+  { program, hasUplink }: NetworkJob,
   { name, image }: ProcessPlan,
   isOfMachine: boolean
 ): Record<string, string> {
@@ -258,7 +259,7 @@ export function networkFilesOf(
       .find(each => each?.family === 'IPv4' && !each.internal)?.address
   const extra = Object.entries(hosts).map(([host, ip]) => [ip === 'host-gateway' ? (machine() ?? gateway) : ip, host])
   const first = toLines([...extra, [isOfMachine ? loopback : addressOf(program, name), ownName]])
-  const resolvers = copyOf === undefined ? readOrEmpty('/etc/resolv.conf') : ''
+  const resolvers = hasUplink ? readOrEmpty('/etc/resolv.conf') : ''
   return {
     '/etc/hostname': `${ownName}\n`,
     '/etc/hosts': first + (isOfMachine ? readOrEmpty('/etc/hosts') : hostsOf(program)),

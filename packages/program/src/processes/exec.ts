@@ -3,17 +3,10 @@
 
 import { addAbortListener } from 'node:events'
 import { constants } from 'node:os'
-import {
-  closing,
-  InstarError,
-  processesOf,
-  withDependencies,
-  type HostPlan,
-  type ProcessPlan,
-  type ProgramPlan
-} from '@instar/core'
+import { closing, InstarError, processesOf, type HostPlan, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { resizeTerminal, type RunningCommand, type TerminalSize } from '@instar/sandbox'
-import type { ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { listDependencies } from '../launch/job.js'
 import { ProgramProcesses } from './program-processes.js'
 import type { ProgramRunner } from './program-runner.js'
 import { StateRecord, type RecordPlace } from '../switch/state-record.js'
@@ -77,13 +70,16 @@ export function findProcess(program: ProgramPlan, name: string | undefined): Pro
 
 /** Runs the operator's commands for one runner. Call one method at a time, and none during a switch. */
 export class Execs {
-  /** The number of commands that run. */
-  count = 0
   readonly #runner: ProgramRunner
   #own: { readonly job: ProgramJob; readonly processes: ProgramProcesses } | undefined
 
   constructor(runner: ProgramRunner) {
     this.#runner = runner
+  }
+
+  /** Whether no command runs. */
+  get isIdle(): boolean {
+    return ((this.#own ?? this.#runner.started)?.processes.state.execs.length ?? 0) === 0
   }
 
   /** The version whose files the commands use while its program is down. */
@@ -96,15 +92,12 @@ export class Execs {
     const { started } = this.#runner
     const { job, processes } = started ?? (this.#own ??= await openFor(await enter()))
     const process = findProcess(job.program, request.process)
-    const needed = withDependencies([process], processesOf(job.program)).filter(each => each !== process)
-    if (started === undefined) await processes.start(job, undefined, needed)
+    if (started === undefined) await processes.start(job, listDependencies({ ...job, process }))
     signal.throwIfAborted()
     const end = new AbortController()
     const command = await processes.exec({ ...job, process }, request.command, request.terminal, end)
     const killing = addAbortListener(signal, () => void (request.terminal ? command.kill() : command.stop(cleanUpMs)))
-    this.count++
     const exited = command.exited.then(exit => {
-      this.count--
       killing[Symbol.dispose]()
       const message = end.signal.aborted
         ? `The peer has ended the command, because ${String(end.signal.reason)}.`
@@ -117,7 +110,7 @@ export class Execs {
   /** Kills all commands, and frees the files for the program. */
   async end(why: string): Promise<void> {
     await (this.#own ?? this.#runner.started)?.processes.endExecs(why)
-    await this.#own?.processes.stop()
+    await this.#own?.processes.close()
     this.#own = undefined
   }
 }

@@ -1,98 +1,88 @@
-// Decides when a process may start, and when it is ready.
-//
-// Many compose files have neither checks nor `depends_on`, and rely on Docker to restart a service until the others are up. An upgrade
-// cannot do that, because a second start may skip a migration that has failed halfway. So the peer orders such services, and waits until
-// they listen on a port.
+// Watches a process from its launch until it is ready, and describes a start that has failed.
 
 import { once as onceEmitted } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import {
-  defined,
-  endpointsOf,
-  hasContainers,
-  InstarError,
-  listensAt,
-  mayBeWorker,
-  processesOf,
-  raiseWords,
-  readyMsDefault
-} from '@instar/core'
+import { defined, InstarError, mayBeWorker, raiseWords, readyMsDefault } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
-import { mentionsFullDisk, nameOf, reportFailure, type ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { mentionsFullDisk, nameOf } from '../launch/job.js'
+import type { ProcessSpec } from '../supervisor/process-specs.js'
 import { subjectOf } from './program-watchdog.js'
-import { isUnavailable, untilReady, type ReadyCheck, type Unready } from './readiness.js'
+import { findClosedEndpoints, isUnavailable, untilReady, type ReadyCheck, type Unready } from './readiness.js'
+
+/** A process that has been launched. */
+export interface Launched {
+  readonly job: ProgramJob
+  readonly spec: ProcessSpec
+  readonly command: RunningCommand
+  readonly check: ReadyCheck
+}
+
+/** `signMs` is the time that the peer has waited after the checks. Unless `isSure`, the process may still be starting. */
+type StartOutcome =
+  | { readonly outcome: 'ready'; readonly isSure: boolean; readonly signMs: number }
+  | { readonly outcome: 'late'; readonly unready: Unready }
+  | { readonly outcome: 'exited' }
 
 const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
 /** A container that has no sign of being ready must only survive this time. */
 const briefMs = 250
-/** A check such as `pg_isready` also passes for the temporary server that creates a database. That server listens on no port. */
+/** A check can pass before a port opens. For example, `pg_isready` also passes for the temporary server that creates a database. */
 const portAfterCheckMs = 10_000
 
-/** Lists the containers that should start before one without `depends_on`. */
-export function impliedDependenciesOf(job: ProgramJob): string[] {
-  if (!hasContainers(job.program) || job.process.after.length > 0) return []
-  const others = processesOf(job.program).filter(each => each.after.length === 0)
-  return others.filter(process => rankOf({ ...job, process }) < rankOf(job)).map(each => each.name)
+/** Waits until a process is ready, has exited, or has used up its time. @throws InstarError ProcessNotStarted */
+export async function awaitReady(launched: Launched): Promise<StartOutcome> {
+  const { job, spec, command, check } = launched
+  const over = new AbortController()
+  const timer = setTimeout(() => over.abort('late'), spec.readyMs)
+  void command.exited.then(() => over.abort('exited'))
+  const unlessExited = (outcome: StartOutcome): StartOutcome =>
+    over.signal.reason === 'exited' ? { outcome: 'exited' } : outcome
+  try {
+    const unready = job.process.once
+      ? await onceEmitted(over.signal, 'abort').then(() => ({ words: 'it was still running', isSilent: false }))
+      : await untilReady(check, over.signal)
+    if (unready !== undefined) return unlessExited({ outcome: 'late', unready })
+    const begunMs = performance.now()
+    const isSure = await awaitSign(launched, over.signal)
+    const areOpen = async () => (await findClosedEndpoints(check, spec.expectedEndpoints)).length === 0
+    await poll(areOpen, over.signal, portAfterCheckMs)
+    return unlessExited({ outcome: 'ready', isSure, signMs: Math.floor(performance.now() - begunMs) })
+  } finally {
+    clearTimeout(timer)
+  }
 }
 
-function rankOf(job: ProgramJob): number {
-  const sharesNetwork = job.process.image?.container?.networkOf !== undefined
-  if (sharesNetwork || (job.isUpgrade && !mayMigrate(job))) return 0
-  if (hasEndpoint(job)) return job.process.isMain ? 4 : 3
-  return shouldListen(job) ? 1 : 2
+/** Returns whether the process is surely ready. */
+async function awaitSign({ spec, command, check }: Launched, signal: AbortSignal): Promise<boolean> {
+  switch (spec.sign) {
+    case 'available':
+      return poll(async () => !(await isUnavailable(check, signal)), signal)
+    case 'listening':
+      return (await untilListening(command, signal, spec.hasCheck ? portAfterCheckMs : Infinity)) || spec.hasCheck
+    case 'surviving':
+      return Promise.race([delay(briefMs), command.exited]).then(() => false)
+    case undefined:
+      return spec.hasCheck || check.endpoints.length > 0
+  }
 }
 
-function hasEndpoint({ program, process }: ProgramJob): boolean {
-  return endpointsOf(program).some(each => listensAt(process, each))
+/** Whether a process listens on any port. Linux hides the ports while too many files are open. */
+export async function isListening(command: RunningCommand): Promise<boolean> {
+  return (await command.ports().catch(() => [])).length > 0
 }
 
-function shouldListen(job: ProgramJob): boolean {
-  return job.history?.hasListened(job) ?? job.process.image?.container?.exposes === true
+/** Waits until a process listens on a port. Returns false after the timeout, or if `signal` aborts first. */
+export function untilListening(command: RunningCommand, signal: AbortSignal, timeoutMs?: number): Promise<boolean> {
+  return poll(() => isListening(command), signal, timeoutMs)
 }
 
-/** Whether the start of a process may migrate the data. Such a process gets only one start. */
-export function mayMigrate(job: ProgramJob): boolean {
-  return job.isUpgrade === true && job.history?.isUnchanged(job) !== true
-}
-
-/** Whether a process has done its work with this exit. Any other exit is a failure. */
-export function isDone(job: ProgramJob, { code }: ProcessExit): boolean {
-  const { once, image, isMain } = job.process
-  const mayEnd = image?.container !== undefined && !image.container.restarts && !isMain && !hasEndpoint(job)
-  return code === 0 && (once === true || mayEnd)
-}
-
-/** Waits until a process listens on a port. Returns false if `signal` aborts first. */
-export function untilListening(command: RunningCommand, signal: AbortSignal): Promise<boolean> {
-  // Linux hides the ports while too many files are open.
-  return poll(async () => (await command.ports().catch(() => [])).length > 0, signal)
-}
-
-async function poll(isMet: () => Promise<boolean>, signal: AbortSignal): Promise<boolean> {
-  for (const begunMs = performance.now(); !signal.aborted;) {
+async function poll(isMet: () => Promise<boolean>, signal: AbortSignal, timeoutMs = Infinity): Promise<boolean> {
+  for (const begunMs = performance.now(); !signal.aborted && performance.now() - begunMs < timeoutMs;) {
     if (await isMet()) return true
     await delay(Math.min(250, 5 + (performance.now() - begunMs) / 20))
   }
   return false
-}
-
-/** Waits for the signs that no check covers. If they do not come, the trial decides. Returns whether the process is surely ready. */
-async function awaitSigns(
-  job: ProgramJob,
-  command: RunningCommand,
-  check: ReadyCheck,
-  signal: AbortSignal
-): Promise<boolean> {
-  const hasCheck = check.ready !== undefined && check.ready !== 'port'
-  // Servers such as Ghost open their port first, and answer with 503 while they migrate.
-  if (check.endpoints.length > 0)
-    return hasCheck || !hasContainers(job.program) || poll(async () => !(await isUnavailable(check, signal)), signal)
-  if (shouldListen(job)) {
-    const untilMs = performance.now() + (hasCheck ? portAfterCheckMs : Infinity)
-    return poll(async () => performance.now() > untilMs || (await command.ports()).length > 0, signal)
-  }
-  if (!hasCheck && hasContainers(job.program)) await Promise.race([delay(briefMs), command.exited])
-  return hasCheck
 }
 
 /** Names the process of a job in a message. */
@@ -100,56 +90,22 @@ export function subjectOfJob(job: ProgramJob): string {
   return subjectOf({ version: job.version, process: nameOf(job) })
 }
 
-/**
- * Waits until a process is ready, or has done its work. A failure leaves nothing of it behind. An `unsure` process may still be starting.
- *
- * @param onSigns gets the time for which the peer has waited after the checks
- */
-export async function awaitReady(
-  job: ProgramJob,
-  command: RunningCommand,
-  check: ReadyCheck,
-  onSigns: (ms: number) => void
-): Promise<'ready' | 'unsure' | 'done'> {
-  const { program, process, signal } = job
-  const { once = false, readyMs = readyMsDefault } = process
-  const over = new AbortController()
-  const timer = setTimeout(() => over.abort('late'), readyMs)
-  void command.exited.then(() => over.abort('ended'))
-  const waiting = AbortSignal.any([signal, over.signal])
-  let answer: Unready | undefined = { words: 'it was still running', isSilent: false }
-  try {
-    if (!once) answer = await untilReady(check, waiting)
-    else if (!waiting.aborted) await onceEmitted(waiting, 'abort')
-    if (answer === undefined) {
-      const begunMs = performance.now()
-      const isSure = await awaitSigns(job, command, check, waiting)
-      onSigns(performance.now() - begunMs)
-      if (!signal.aborted && over.signal.reason !== 'ended') return isSure ? 'ready' : 'unsure'
-    }
-  } catch (thrown) {
-    await command.kill()
-    throw thrown
-  } finally {
-    clearTimeout(timer)
-  }
-  const exit = await command.kill()
-  if (isDone(job, exit)) return 'done'
-  signal.throwIfAborted()
-  reportFailure(job, 'program', exit)
+/** Describes a process that did not become ready. @param late the last result of its check, if it has used up its time */
+export function toStartError(job: ProgramJob, exit: ProcessExit, late?: Unready): InstarError {
+  const { once = false, readyMs = readyMsDefault, isMain } = job.process
   const how = describeProcessExit(exit)
-  const advice = answer?.isSilent && process.isMain && mayBeWorker(program) ? `. ${workerAdvice}` : ''
+  const advice = late?.isSilent && isMain && mayBeWorker(job.program) ? `. ${workerAdvice}` : ''
   const [what, detail] =
-    over.signal.reason === 'late'
+    late === undefined
       ? [
-          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', process.isMain ? '--start-timeout' : 'its `readyMs`')}: ${answer?.words}${advice}`,
-          { timeoutMs: readyMs, reason: 'programLate' }
-        ]
-      : [
           `${once ? 'failed' : 'ended before it was ready'}: ${how}${majorAdviceFor(exit)}`,
           { how, reason: 'programEnded' }
         ]
-  throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
+      : [
+          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', isMain ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
+          { timeoutMs: readyMs, reason: 'programLate' }
+        ]
+  return new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
     detail: { ...detail, programFailed: true, ...defined({ process: nameOf(job) }) }
   })
 }

@@ -1,13 +1,8 @@
-// The processes of one version of a program. Most programs have only the main process.
-//
-// A process starts when those that it names in `after` are ready, and stops before them. Processes that do not depend on each other start
-// and stop at the same time. If one ends, the others keep running, and the next `start` brings only that one back.
-//
-// A process that ends before it is ready gets further tries while another one may still be starting. In an upgrade, only an unchanged
-// process gets them (process-start.ts).
+// The processes of one version of a program. This file carries out the effects of the supervisor (supervisor/supervise.ts), and reports
+// back how the processes behave. It decides no start and no stop.
 
 import { randomBytes } from 'node:crypto'
-import { once as onceEmitted } from 'node:events'
+import { addAbortListener, EventEmitter, once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   defined,
@@ -18,42 +13,60 @@ import {
   mainEndpoint,
   processesOf,
   readyCheckMs,
-  readyMsDefault,
-  rehearsalCommandOf,
   stopMsDefault,
   withDependencies,
   type ProcessPlan
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
+import type { ProgramJob } from '../launch/environment.js'
+import { nameOf, reportFailure } from '../launch/job.js'
+import { launch } from '../launch/launch.js'
 import { inputsOf } from '../launch/own-settings.js'
-import { assertFree, type BoundEndpoint } from '../network/ports.js'
-import { launch, nameOf, reportFailure, type ProgramJob } from '../launch/program-commands.js'
+import { assertFree, portInside, type BoundEndpoint } from '../network/ports.js'
 import { openNetwork, type ProgramNetwork } from '../network/program-network.js'
-import { awaitReady, impliedDependenciesOf, isDone, mayMigrate, subjectOfJob, untilListening } from './process-start.js'
-import { checkReady, type ReadyCheck, type Unready } from './readiness.js'
+import { specifyProcesses, type Observation, type ProcessSpec } from '../supervisor/process-specs.js'
+import { findStartFailure, isBusy, isMigrating } from '../supervisor/queries.js'
+import {
+  createSupervisorState,
+  isIn,
+  isUp,
+  selectProcesses,
+  type FirstStartOutcome,
+  type Supervised,
+  type SupervisorEffect,
+  type SupervisorEvent,
+  type SupervisorState
+} from '../supervisor/state.js'
+import { supervise } from '../supervisor/supervise.js'
+import { awaitReady, isListening, subjectOfJob, toStartError, untilListening, type Launched } from './process-start.js'
+import { checkReady, findClosedEndpoints, type ReadyCheck, type Unready } from './readiness.js'
 
 /** One run of a process that has become ready. */
-export interface ReadyProcess {
-  readonly job: ProgramJob
-  /** The endpoints at which this process listens. */
-  readonly endpoints: readonly BoundEndpoint[]
+export interface ReadyProcess extends Launched {
   /** Aborts when the process has ended, or is being stopped. */
   readonly over: AbortSignal
-  /** Says how the process has ended, in a sentence without a full stop. */
-  readonly ended: Promise<string>
-  /** Whether the process is in its first start after an upgrade, and has no check that would show the end of a migration. */
-  readonly isFirstStart: () => boolean
-  /** Set if the peer has stopped this process alone, and on purpose. */
-  isDismissed?: true
+  /** Resolves only after a crash. `cause` is a sentence without a full stop. */
+  readonly crashed: Promise<{ readonly cause: string; readonly isFirstStart: boolean }>
   /** Stops this process alone. It then counts as crashed, with this cause. */
   readonly fail: (cause: string) => void
 }
 
 interface Run extends ReadyProcess {
-  readonly command: RunningCommand
-  readonly stop: () => Promise<ProcessExit>
-  /** Whether the last `ready` check has failed. */
+  readonly terminate: () => void
+  readonly reportCrash: (isFirstStart: boolean) => void
+  /** Whether the last `ready` check has failed, or the process has crashed. */
   isUnready: boolean
+  /** The optional endpoints that were closed at the last look. */
+  closed: readonly BoundEndpoint[]
+}
+
+/** The last launch of a process. */
+interface Attempt {
+  /** The values with which it was launched; see `inputsOf`. */
+  inputs?: string
+  readonly killed: AbortController
+  /** Why it did not become ready. */
+  error?: unknown
 }
 
 /** The name of a check of a program. Only `ready` exists for each process. */
@@ -61,126 +74,126 @@ export type CheckName = 'ready' | 'caughtUp' | 'settled'
 
 /** Usual checks, such as `pg_isready`, wait three seconds for an answer. */
 const imageCheckGivesUpMs = 2500
-const nextTryMs = 1000
 
-/** Starts, checks and stops the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
+/** Runs and checks the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
 export class ProgramProcesses {
   readonly endpoints: readonly BoundEndpoint[]
   readonly network: ProgramNetwork | undefined
+  /** For the functions in supervisor/queries.ts. */
+  readonly state: SupervisorState
   /** The longest time for which the peer has waited for a process beyond its checks. */
   portWaitMs = 0
-  /** Until this time of `performance.now()`, each process may still be starting. */
-  readonly #unsureUntilMs = new Map<string, number>()
+  /** Gets each process that becomes ready. */
+  onReady: ((process: ReadyProcess) => void) | undefined
   readonly #all: readonly ProcessPlan[]
+  readonly #attempts = new Map<string, Attempt>()
   readonly #runs = new Map<string, Run>()
-  /** The values with which each process has started; see `inputsOf`. */
-  readonly #inputs = new Map<string, string>()
-  /** The operator's commands, each with the name of its process and the signal that ends it. */
-  readonly #execs = new Map<RunningCommand, { readonly name: string; readonly end: AbortController }>()
-  /** The processes that have done their work. */
-  readonly #done = new Set<string>()
+  /** The operator's commands, by their process ids. */
+  readonly #execs = new Map<number, { readonly command: RunningCommand; readonly end: AbortController }>()
   /** All processes together must stay within the operator's limits. */
   readonly #group = randomBytes(16).toString('hex')
-  #isStopping = false
+  readonly #firstStart = Promise.withResolvers<FirstStartOutcome>()
+  readonly #events = new EventEmitter<{ changed: [] }>().setMaxListeners(0)
+  /** The job of the last `start`. */
+  #job: ProgramJob
+  #timer: NodeJS.Timeout | undefined
 
   private constructor(job: ProgramJob, endpoints: readonly BoundEndpoint[], network: ProgramNetwork | undefined) {
+    this.#job = job
     this.#all = processesOf(job.program)
     this.endpoints = endpoints
     this.network = network
+    this.state = createSupervisorState(specify(job), job.upgrade === 'withSnapshot')
   }
 
-  /** Starts no process yet. Call `stop` in the end. @throws InstarError ProcessNotStarted */
+  /** Starts no process yet. Call `close` in the end. @throws InstarError ProcessNotStarted */
   static async open(job: ProgramJob): Promise<ProgramProcesses> {
     const endpoints = await job.endpoints()
-    if (job.copyOf === undefined) await assertFree(endpoints)
+    await assertFree(job.publish(endpoints))
     return new ProgramProcesses(job, endpoints, await openNetwork(job))
   }
 
-  /** The last run of each process that keeps running, in the order of their start. It may have ended. */
+  /** The last run of each process that should be up, in the order of their start. It may have ended. */
   get runs(): readonly ReadyProcess[] {
     return this.#ordered()
   }
 
-  /** The name of a young process without a check, which may still be starting. */
-  get unsure(): string | undefined {
-    return this.#all.find(each => this.#isUnsure(each))?.name
+  /** The outcome of the first start. Undefined if that start ends when the processes are ready (R25). */
+  get firstStart(): Promise<FirstStartOutcome> | undefined {
+    return this.state.firstStart && this.#firstStart.promise
+  }
+
+  /** Sentences for the status about optional ports that are closed. */
+  get warnings(): string[] {
+    return this.#ordered().flatMap(({ job, closed }) =>
+      closed.map(
+        each =>
+          `The ${subjectOfJob(job)} has not opened port ${portInside(each)}, so the endpoint ${each.name} takes no callers. If you need it, see \`instar log\`.`
+      )
+    )
   }
 
   /**
-   * Starts those of `wanted` that do not run, and waits until they are ready. After a failure, the other processes keep running.
+   * Starts the processes that are down, or only those of `wanted`, and waits until they are ready. After a failure, the other processes keep running.
    *
-   * @param onReady gets each process that has become ready
    * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
    */
-  async start(job: ProgramJob, onReady?: (process: ReadyProcess) => void, wanted = this.#all): Promise<void> {
-    const starts = new Map<string, Promise<void>>()
-    const turns = new Map(wanted.map(({ name }) => [name, Promise.withResolvers<undefined>()]))
-    for (const process of wanted) {
-      const own = { ...job, process }
-      const endTurn = (): void => turns.get(process.name)?.resolve(undefined)
-      if (!this.#runs.has(process.name) && !this.#done.has(process.name)) this.#setUnsure(process)
-      const implied = impliedDependenciesOf(own).map(async name => turns.get(name)?.promise)
-      const before = Promise.all([...process.after.map(async name => starts.get(name)), ...implied])
-      starts.set(process.name, before.then(() => this.#start(own, endTurn, onReady)).finally(endTurn))
-    }
-    // One failure does not interrupt the other starts, because a database may be creating its files.
-    await Promise.allSettled(starts.values())
-    await Promise.all(starts.values())
-    await this.assertAllRun(process => mayMigrate({ ...job, process }))
-    if (wanted === this.#all) await this.remember()
+  async start(job: ProgramJob, wanted?: readonly string[]): Promise<void> {
+    job.signal.throwIfAborted()
+    this.#job = job
+    const names = wanted ?? this.#all.map(each => each.name)
+    const cancelling = addAbortListener(job.signal, () => this.#send({ event: 'cancel' }))
+    this.#send({ event: 'start', specs: specify(job).filter(each => names.includes(each.name)) })
+    await this.#until(() => !isBusy(this.state))
+    cancelling[Symbol.dispose]()
+    await this.#assertStarted(findStartFailure({ ...this.state, processes: selectProcesses(this.state, names) }))
+    if (wanted === undefined) await this.remember()
   }
 
-  /** A process can end while a later one starts. @throws InstarError HostFailed */
-  async assertAllRun(isMeant = (_: ProcessPlan) => true): Promise<void> {
-    const lost = this.#ordered().find(each => each.over.aborted && isMeant(each.job.process))
-    if (lost === undefined) return
-    throw new InstarError('HostFailed', `The program could not start, because ${await lost.ended}.`, {
-      detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(lost.job) }) }
-    })
+  /** A process can crash while a later one starts. @throws InstarError HostFailed */
+  assertAllRun(): Promise<void> {
+    return this.#assertStarted(this.state.processes.find(each => isIn(each, 'crashed')))
   }
 
-  /** Notes which processes listen, so that later starts wait for them. Never rejects. */
-  async remember(): Promise<void> {
-    const job = this.#ordered()[0]?.job
-    if (job === undefined || (this.#all.length === 1 && !hasContainers(job.program))) return
-    job.history?.note(job, await this.#listening())
+  /** Waits until no process is in its first start. @throws InstarError HostFailed if one crashes before the program has started */
+  async awaitMigrations(signal: AbortSignal): Promise<void> {
+    await this.#until(() => !this.state.processes.some(isMigrating), signal)
+    if (!this.state.hasStarted) await this.#assertStarted(findStartFailure(this.state))
   }
 
-  async #listening(): Promise<Map<ProcessPlan, boolean>> {
-    const all = new Map<ProcessPlan, boolean>()
-    for (const process of this.#all) {
-      const { endpoints = [], command } = this.#runs.get(process.name) ?? {}
-      // Linux hides the ports while too many files are open.
-      all.set(process, endpoints.length > 0 || ((await command?.ports().catch(() => []))?.length ?? 0) > 0)
-    }
-    return all
+  /** Stops some processes, and waits until they have exited. Each gets its own `stopMs`. The next `start` runs them again. */
+  async stop(names: readonly string[]): Promise<void> {
+    const { state } = this
+    this.resume()
+    this.#send({ event: 'stop', names })
+    await this.#until(() => !isBusy(state) && !state.execs.some(each => names.includes(each.name)))
+    // This ends the runs of processes that had finished.
+    for (const name of names) this.#runs.get(name)?.terminate()
   }
 
-  /** Stops all processes, and waits until they have exited. Each gets its own `stopMs`. */
-  async stop(): Promise<void> {
-    this.#isStopping = true
-    await this.#stop(this.#all)
+  /** Stops all processes, and frees their ports and roots. */
+  async close(): Promise<void> {
+    await this.stop(this.#all.map(each => each.name))
     await this.network?.close()
   }
 
-  /** Stops some processes, so that the next `start` runs them again. That counts as no crash. */
-  async dismiss(processes: readonly ProcessPlan[]): Promise<void> {
-    for (const { name } of processes) {
-      Object.assign(this.#runs.get(name) ?? {}, { isDismissed: true })
-      this.#done.delete(name)
-    }
-    await this.#stop(processes)
+  /** Stores which ports are open, so that later starts wait for them. Never rejects. */
+  async remember(): Promise<void> {
+    const { history, version, program } = this.#job
+    if (this.#all.length > 1 || hasContainers(program)) history?.store(version, await this.#observe())
   }
 
-  /** Lists the processes that have started with other values than `job` has. */
-  outdatedBy(job: ProgramJob): ProcessPlan[] {
-    return this.#all.filter(process => this.#inputs.get(process.name) !== inputsOf({ ...job, process }))
+  /** Names the processes that were launched with other values than `job` has. */
+  outdatedBy(job: ProgramJob): string[] {
+    return this.#all
+      .filter(process => this.#attempts.get(process.name)?.inputs !== inputsOf({ ...job, process }))
+      .map(each => each.name)
   }
 
-  /** Lists the processes that no request can need: they have no port, and none with a port depends on them. */
-  async workers(): Promise<ProcessPlan[]> {
-    const servers = [...(await this.#listening())].flatMap(([process, listens]) => (listens ? process : []))
-    return this.#all.filter(each => !withDependencies(servers, this.#all).includes(each))
+  /** Names the processes that no request can need: they have no port, and none with a port depends on them. */
+  async workers(): Promise<string[]> {
+    const servers = [...(await this.#observe())].flatMap(([process, { listens }]) => (listens ? process : []))
+    return this.#all.filter(each => !withDependencies(servers, this.#all).includes(each)).map(each => each.name)
   }
 
   /** Starts a command of the operator beside a process, or in its container. The stop of that process aborts `end`, and kills the command. */
@@ -190,44 +203,29 @@ export class ProgramProcesses {
     terminal: TerminalSize | undefined,
     end: AbortController
   ): Promise<RunningCommand> {
-    // A rehearsal is copying the last changes.
+    // The peer is copying the last changes.
     while (this.isSuspended) await delay(20)
     const { name } = job.process
     const run = this.#runs.get(name)
     const inside = run?.command.runtimePid() === undefined ? undefined : run.command
-    const command = await launch(job, words, {
-      source: 'exec',
-      network: this.network,
-      group: this.#group,
-      inside,
-      terminal
+    const options = { source: 'exec', network: this.network, group: this.#group, inside, terminal } as const
+    const command = await launch(job, words, options)
+    const id = command.pid
+    this.#execs.set(id, { command, end })
+    this.#send({ event: 'execStarted', id, name })
+    void command.exited.then(() => {
+      this.#execs.delete(id)
+      this.#send({ event: 'execEnded', id })
     })
-    this.#execs.set(command, { name, end })
-    void command.exited.then(() => this.#execs.delete(command))
     return command
   }
 
   /** Kills the operator's commands. @param why continues a sentence: "The peer has ended the command, because …" */
-  async endExecs(why: string, processes = this.#all): Promise<void> {
-    for (const [command, { name, end }] of this.#execs) {
-      if (!processes.some(each => each.name === name)) continue
+  async endExecs(why: string, ids = [...this.#execs.keys()]): Promise<void> {
+    for (const { command, end } of ids.flatMap(id => this.#execs.get(id) ?? [])) {
       end.abort(why)
       await command.kill()
     }
-  }
-
-  async #stop(processes: readonly ProcessPlan[]): Promise<void> {
-    await this.endExecs('its process stops', processes)
-    this.resume()
-    const stops = new Map<ProcessPlan, Promise<unknown>>()
-    for (const process of processes.toReversed()) {
-      const later = [...stops].flatMap(([each, stopped]) => (each.after.includes(process.name) ? stopped : []))
-      stops.set(
-        process,
-        Promise.all(later).then(() => this.#runs.get(process.name)?.stop())
-      )
-    }
-    await Promise.all(stops.values())
   }
 
   /** Suspends all processes until `resume` is called, or until `signal` aborts. */
@@ -251,177 +249,211 @@ export class ProgramProcesses {
   /** Runs a check. Of several failures, it returns that of the process which starts first, because this may have caused the others. */
   async check(name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
     const runs = this.#ordered().filter(each => name === 'ready' || each.job.process.isMain)
-    const results = await Promise.all(runs.map(each => this.#check(each.job, name, timeoutMs, signal)))
+    const results = await Promise.all(runs.map(each => this.#check(each, name, timeoutMs, signal)))
     return results.find(each => each !== undefined)
   }
 
   /** Runs the `ready` check of one process. @throws if the result says nothing about this process */
-  async checkAlone({ job, over }: ReadyProcess): Promise<Unready | undefined> {
+  async checkAlone({ spec, over }: ReadyProcess): Promise<Unready | undefined> {
+    const run = this.#ordered().find(each => each.spec === spec)
+    if (run === undefined) return undefined
     const assertAwake = (): void => {
-      if (this.isSuspended || this.#isStopping) throw new Error('the program does not run now')
+      if (this.isSuspended || !selectProcesses(this.state, [spec.name]).every(isUp))
+        throw new Error('the program does not run now')
     }
     assertAwake()
-    const unready = await this.#check(job, 'ready', readyCheckMs, over)
-    for (const needed of unready?.isSilent === true ? this.#neededBy(job.process) : [])
-      if (needed.over.aborted || (await this.#check(needed.job, 'ready', readyCheckMs, over))?.isSilent === true)
-        throw new Error(`it may be waiting for ${needed.job.process.name}`)
+    const unready = await this.#check(run, 'ready', readyCheckMs, over)
+    for (const needed of this.#ordered().filter(each => unready?.isSilent && spec.needs.includes(each.spec.name)))
+      if (needed.over.aborted || (await this.#check(needed, 'ready', readyCheckMs, over))?.isSilent === true)
+        throw new Error(`it may be waiting for ${needed.spec.name}`)
+    run.closed = await findClosedEndpoints(run.check, spec.optionalEndpoints)
     assertAwake()
     return unready
   }
 
-  async #check(job: ProgramJob, name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
-    const run = this.#runs.get(job.process.name)
-    if (this.#done.has(job.process.name)) return undefined
-    const unready = await checkReady(this.#checkOf(job, name, run?.command), timeoutMs, signal)
-    if (run !== undefined && name === 'ready' && !signal.aborted && !this.isSuspended)
-      run.isUnready = unready !== undefined
-    return unready && { ...unready, ...defined({ process: nameOf(job) }) }
+  #send(event: SupervisorEvent): void {
+    clearTimeout(this.#timer)
+    for (const effect of supervise(this.state, { ...event, nowMs: performance.now() })) this.#perform(effect)
+    this.#events.emit('changed')
   }
 
-  /** Returns the runs of the processes that start before this one. */
-  #neededBy(process: ProcessPlan): Run[] {
-    return withDependencies([process], this.#all).flatMap(({ name }) =>
-      name === process.name ? [] : (this.#runs.get(name) ?? [])
-    )
+  /** Begins an effect. Its result reaches the supervisor in a later call of `#send`. */
+  #perform(effect: SupervisorEffect): void {
+    switch (effect.effect) {
+      case 'launch':
+        return void this.#launch(effect.spec)
+      case 'terminate':
+        return this.#runs.get(effect.name)?.terminate()
+      case 'kill':
+        return this.#attempts.get(effect.name)?.killed.abort()
+      case 'killExec':
+        return void this.endExecs('its process stops', [effect.id])
+      case 'reportCrash':
+        return this.#runs.get(effect.name)?.reportCrash(effect.isFirstStart)
+      case 'reportFirstStart':
+        return this.#firstStart.resolve(effect.outcome)
+      case 'wake':
+        this.#timer = setTimeout(() => this.#send({ event: 'tick' }), Math.max(1, effect.atMs - performance.now()))
+    }
   }
 
-  #commands(): RunningCommand[] {
-    return [...this.#ordered().map(each => each.command), ...this.#execs.keys()]
+  async #until(isMet: () => boolean, signal?: AbortSignal): Promise<void> {
+    while (!isMet()) await once(this.#events, 'changed', { signal })
   }
 
-  #ordered(): Run[] {
-    return this.#all.flatMap(({ name }) => this.#runs.get(name) ?? [])
-  }
-
-  async #start(job: ProgramJob, endTurn: () => void, onReady?: (process: ReadyProcess) => void): Promise<void> {
-    const { process, program, copyOf } = job
-    const last = this.#runs.get(process.name)
-    if (last?.over.aborted === false || this.#done.has(process.name)) return
-    await last?.ended
-    this.#inputs.set(process.name, inputsOf(job))
-    const check = this.#checkOf(job, 'ready')
-    if (last !== undefined && this.network === undefined) await assertFree(check.endpoints)
-    const words = copyOf !== undefined && process.isMain ? rehearsalCommandOf(program) : process.run
-    invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
-    const needed = this.#neededBy(process)
-    const signal = AbortSignal.any([job.signal, ...needed.map(each => each.over)])
+  /** Launches a process, and reports how its start ends. Never rejects. */
+  async #launch(spec: ProcessSpec): Promise<void> {
+    const { name } = spec
+    const job = this.#jobFor(name)
+    const [killed, over] = [new AbortController(), new AbortController()]
+    const attempt: Attempt = { killed }
+    this.#attempts.set(name, attempt)
+    let command: RunningCommand | undefined
     try {
-      const command = await this.#launchUntilReady({ ...job, signal }, words, endTurn)
-      if (command === undefined) {
-        this.#runs.delete(process.name)
-        return void this.#done.add(process.name)
+      attempt.inputs = inputsOf(job)
+      if (this.#runs.has(name) && this.network === undefined)
+        await assertFree(this.endpoints.filter(each => listensAt(job.process, each)))
+      const options = { source: 'program', network: this.network, group: this.#group } as const
+      command = await launch(job, job.chooseCommand(job), options)
+      addAbortListener(killed.signal, () => void command?.kill())
+      if (hasContainers(job.process) && job.process.ready)
+        void untilListening(command, over.signal).then(isOpen => isOpen && this.#send({ event: 'listening', name }))
+      const launched = { job, spec, command, check: this.#describeCheck({ job, spec, command }, 'ready') }
+      const start = await awaitReady(launched)
+      if (start.outcome === 'ready' && !killed.signal.aborted) {
+        this.portWaitMs = Math.max(this.portWaitMs, start.signMs)
+        this.#follow(launched)
+        return this.#send({ event: 'ready', name, isSure: start.isSure })
       }
-      const run = this.#follow(job, command, check)
-      this.#runs.set(process.name, run)
-      onReady?.(run)
+      const exit = await command.kill()
+      const late = start.outcome === 'late' ? start.unready : undefined
+      attempt.error = toStartError(job, exit, late)
+      this.#send(late ? { event: 'startFailed', name } : { event: 'exited', name, isSuccess: exit.code === 0 })
+      if (!killed.signal.aborted && !this.#hasFinished(name)) reportFailure(job, 'program', exit)
     } catch (thrown) {
-      this.#setUnsure(process, false)
-      const lost = job.signal.aborted ? undefined : needed.find(each => each.over.aborted)
-      if (lost === undefined) throw thrown
-      throw new InstarError('HostFailed', `The ${subjectOfJob(job)} could not start, because ${await lost.ended}.`, {
-        detail: { reason: 'programEnded', programFailed: true, process: lost.job.process.name }
+      await command?.kill()
+      attempt.error = thrown
+      this.#send({ event: 'startFailed', name })
+    } finally {
+      over.abort()
+    }
+  }
+
+  #follow(launched: Launched): void {
+    const { job, command } = launched
+    const { name, stopMs = stopMsDefault } = job.process
+    const over = new AbortController()
+    const crash = Promise.withResolvers<Awaited<ReadyProcess['crashed']>>()
+    let cause: string | undefined
+    let exit: ProcessExit
+    const run: Run = {
+      ...launched,
+      over: over.signal,
+      crashed: crash.promise,
+      isUnready: false,
+      closed: [],
+      terminate: () => {
+        over.abort()
+        void command.stop(stopMs)
+      },
+      fail: words => {
+        cause = words
+        this.#send({ event: 'unresponsive', name })
+      },
+      reportCrash: isFirstStart => {
+        run.isUnready = true
+        crash.resolve({ cause: cause ?? `the ${subjectOfJob(job)} ended: ${describeProcessExit(exit)}`, isFirstStart })
+      }
+    }
+    void command.exited.then(result => {
+      exit = result
+      this.#send({ event: 'exited', name, isSuccess: exit.code === 0 })
+      // A rollback stops a frozen process, and `instar why` must then show its output too.
+      if (run.isUnready) reportFailure(job, 'program', exit)
+      // The program lacks nothing if the work is done, so such a run lasts until its stop.
+      if (!this.#hasFinished(name)) over.abort()
+    })
+    this.#runs.set(name, run)
+    this.onReady?.(run)
+  }
+
+  async #assertStarted(failed: Supervised | undefined): Promise<void> {
+    if (failed === undefined) return
+    this.#job.signal.throwIfAborted()
+    const { spec, state } = failed
+    const lost = state.phase === 'failed' ? state.blocker : spec.name
+    if (lost === undefined) throw this.#attempts.get(spec.name)?.error
+    const subject = lost === spec.name ? 'program' : subjectOfJob(this.#jobFor(spec.name))
+    const crash = await this.#runs.get(lost)?.crashed
+    throw new InstarError('HostFailed', `The ${subject} could not start, because ${crash?.cause}.`, {
+      detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(this.#jobFor(lost)) }) }
+    })
+  }
+
+  async #observe(): Promise<Map<ProcessPlan, Omit<Observation, 'isSame'>>> {
+    const all = new Map<ProcessPlan, Omit<Observation, 'isSame'>>(this.#all.map(each => [each, { listens: false }]))
+    for (const run of this.#ordered().filter(each => !each.over.aborted)) {
+      const { job, spec, check, command } = run
+      run.closed = await findClosedEndpoints(check, spec.optionalEndpoints)
+      all.set(job.process, {
+        listens: check.endpoints.length > 0 || (await isListening(command)),
+        endpoints: Object.fromEntries(check.endpoints.map(each => [each.name, !run.closed.includes(each)]))
       })
     }
+    return all
   }
 
-  /** Returns undefined if the process has done its work. @param endTurn lets those containers start that only the peer has put later */
-  async #launchUntilReady(
-    job: ProgramJob,
-    words: readonly string[],
-    endTurn: () => void
-  ): Promise<RunningCommand | undefined> {
-    const { process, signal } = job
-    for (;;) {
-      signal.throwIfAborted()
-      const mayRetry = this.#mayRetry(job)
-      const command = await launch(job, words, { source: 'program', network: this.network, group: this.#group })
-      const over = new AbortController()
-      // The peer has only guessed the order. So the process or its check may be waiting for a later one.
-      const timer = setTimeout(endTurn, (process.readyMs ?? readyMsDefault) / 2)
-      if (hasContainers(process) && process.ready) void untilListening(command, over.signal).then(endTurn)
-      try {
-        const onSigns = (ms: number): void => void (this.portWaitMs = Math.max(this.portWaitMs, Math.floor(ms)))
-        const outcome = await awaitReady(job, command, this.#checkOf(job, 'ready', command), onSigns)
-        this.#setUnsure(process, outcome === 'unsure')
-        return outcome === 'done' ? undefined : command
-      } catch (thrown) {
-        const hasEnded = thrown instanceof InstarError && thrown.detail['reason'] === 'programEnded'
-        if (!hasEnded || !mayRetry) throw thrown
-      } finally {
-        clearTimeout(timer)
-        over.abort()
-        endTurn()
-      }
-      // The next round throws the reason of an abort.
-      await delay(nextTryMs, undefined, { signal }).catch(() => undefined)
-    }
+  async #check(run: Run, name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
+    const unready = await checkReady(this.#describeCheck(run, name), timeoutMs, signal)
+    if (name === 'ready' && !signal.aborted && !this.isSuspended) run.isUnready = unready !== undefined
+    return unready && { ...unready, ...defined({ process: nameOf(run.job) }) }
   }
 
-  /** A second start could hide what a failed migration has left undone. The core restarts a process that has been ready. */
-  #mayRetry(job: ProgramJob): boolean {
-    const { process } = job
-    if (process.once || this.#runs.has(process.name) || mayMigrate(job)) return false
-    const mayBeNeeded = (other: ProcessPlan): boolean =>
-      hasContainers(process)
-        ? withDependencies([other], this.#all).every(each => each.name !== process.name)
-        : process.after.includes(other.name)
-    return this.#all.some(other => mayBeNeeded(other) && this.#isUnsure(other))
-  }
-
-  #setUnsure({ name, readyMs = readyMsDefault }: ProcessPlan, isUnsure = true): void {
-    this.#unsureUntilMs.set(name, isUnsure ? performance.now() + readyMs : 0)
-  }
-
-  #isUnsure({ name }: ProcessPlan): boolean {
-    return performance.now() < (this.#unsureUntilMs.get(name) ?? 0)
-  }
-
-  #checkOf(job: ProgramJob, name: CheckName, command?: RunningCommand): ReadyCheck {
+  #describeCheck({ job, spec, command }: Omit<Launched, 'check'>, name: CheckName): ReadyCheck {
     const { process, program } = job
     const { network } = this
     const inside = hasContainers(process) ? command : undefined
-    const checkMs = Math.max(program.checkMs ?? 0, process.image?.container?.checkMs ?? 0)
     // The path of `caughtUp` or `settled` belongs to the main endpoint, even if another process listens there.
     const endpoints = this.endpoints.flatMap(each => {
       if (listensAt(process, each)) return each
       return name !== 'ready' && each.name === mainEndpoint ? { ...each, ready: undefined } : []
     })
     return {
-      ...{ name, checkMs, ready: name === 'ready' ? process.ready : program[name] },
+      name,
+      checkMs: Math.max(program.checkMs ?? 0, process.image?.container?.checkMs ?? 0),
+      ready: name === 'ready' ? process.ready : program[name],
       givesUpMs: process.image && imageCheckGivesUpMs,
       endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
+      skipped: spec.optionalEndpoints,
       ports: inside?.ports.bind(inside),
       launch: words => launch(job, words, { source: 'check', network, inside })
     }
   }
 
-  #follow(job: ProgramJob, command: RunningCommand, { endpoints }: ReadyCheck): Run {
-    const over = new AbortController()
-    let cause: string | undefined
-    const stop = (): Promise<ProcessExit> => {
-      over.abort()
-      return command.stop(job.process.stopMs ?? stopMsDefault)
-    }
-    const ended = command.exited.then(async exit => {
-      if (!over.signal.aborted && isDone(job, exit)) {
-        this.#done.add(job.process.name)
-        // The program lacks nothing, so this run counts until the program stops.
-        await onceEmitted(over.signal, 'abort')
-      }
-      // A rollback stops a frozen process, and `instar why` must then show its output.
-      if (!(this.#isStopping || run.isDismissed) || run.isUnready) reportFailure(job, 'program', exit)
-      over.abort()
-      return cause ?? `the ${subjectOfJob(job)} ended: ${describeProcessExit(exit)}`
-    })
-    const fail = (words: string): void => {
-      cause = words
-      void stop()
-    }
-    // An open port proves little, because many images start their web server before they migrate.
-    const isWatched = mayMigrate(job) && hasContainers(job.program) && (job.process.ready ?? 'port') === 'port'
-    const untilMs = performance.now() + (job.process.readyMs ?? readyMsDefault)
-    const isFirstStart = (): boolean => isWatched && performance.now() < untilMs
-    const run: Run = { isFirstStart, job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false }
-    return run
+  #jobFor(name: string): ProgramJob {
+    const process = this.#all.find(each => each.name === name)
+    invariant(process !== undefined, 'the supervisor names only processes of its program')
+    return { ...this.#job, process }
   }
+
+  #hasFinished(name: string): boolean {
+    return selectProcesses(this.state, [name]).every(each => isIn(each, 'finished'))
+  }
+
+  #commands(): RunningCommand[] {
+    return [...this.#ordered(), ...this.#execs.values()].map(each => each.command)
+  }
+
+  #ordered(): Run[] {
+    return this.#all.flatMap(({ name }) => (this.#hasFinished(name) ? [] : (this.#runs.get(name) ?? [])))
+  }
+}
+
+function specify({ program, upgrade, history, version, previousVersion }: ProgramJob): ProcessSpec[] {
+  return specifyProcesses({
+    program,
+    upgrade,
+    previous: process => history?.find(previousVersion, process),
+    own: process => history?.find(version, process)
+  })
 }

@@ -4,7 +4,6 @@ import {
   CallError,
   defined,
   invariant,
-  isDirect,
   mainEndpoint,
   mainProcessOf,
   processesOf,
@@ -18,16 +17,19 @@ import {
 import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
 import { configOf } from '../launch/command-line.js'
-import { Databases, runAfterRestore } from '../databases/databases.js'
+import { Databases } from '../databases/databases.js'
 import { isOccupant, occupy, occupyAll, type Occupation } from '../files/data-folder.js'
 import { assertParts, recordParts } from '../files/state-parts.js'
-import { assertFree, hasSecondPorts, loopback, Ports, type BoundEndpoint } from '../network/ports.js'
-import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
-import { commandOf, runMigrations, type Migration } from '../switch/migrations.js'
+import { assertFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
+import type { ProgramJob, Environment } from '../launch/environment.js'
+import { enterVolumes, nameOf, withinLimit } from '../launch/job.js'
+import { commandOf, runMigrations, type Migrated, type Migration } from '../switch/migrations.js'
 import { ProgramGate } from '../network/program-gate.js'
 import { assertNetworkPossible } from '../network/program-network.js'
 import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
 import type { Watchdog } from './program-watchdog.js'
+import { assertLaunchable } from '../launch/launch.js'
+import { decideRestart, hasSurvivors, takesCalls } from '../supervisor/queries.js'
 import type { Unready } from './readiness.js'
 
 /** A time in which all processes of a program run. */
@@ -72,14 +74,14 @@ interface Leave {
 const settledEveryMs = 1000
 
 /**
- * Starts and stops the program of one state directory, which is the real one or a rehearsal's copy. Call one method at a time.
+ * Starts and stops the program of one environment. Call one method at a time.
  *
  * During an overlap, a second release runs: first the next one *beside* the current one, and after `handOver` the *leaving* one. Only the
  * current release takes new callers, is checked, and can crash.
  */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
-  readonly place: ProgramPlace
+  readonly place: Environment
   /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
@@ -88,7 +90,6 @@ export class ProgramRunner {
   onLeft: (() => void) | undefined
   /** Set while a rehearsal uses the unfinished snapshots of this version. */
   rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
-  readonly #ports: Ports
   readonly #watchdog: Watchdog | undefined
   /** The verified folders of bundles. They are not verified again while calls wait. */
   readonly #folders = new Map<string, string>()
@@ -97,13 +98,12 @@ export class ProgramRunner {
   #leaving: Leaving | undefined
   /** The plan whose callers were let through last. */
   #released: HostPlan | undefined
-  /** In a rehearsal: whether the copy is ready for commands. */
-  #isEntered = false
+  /** The processes that the operator wants to restart. */
+  readonly #restarts: string[] = []
 
-  constructor(place: ProgramPlace, watchdog?: Watchdog, ports = new Ports()) {
+  constructor(place: Environment, watchdog?: Watchdog) {
     this.place = place
     this.#watchdog = watchdog
-    this.#ports = ports
   }
 
   /** The program that was started last, unless the peer has stopped it. It may have ended by itself. */
@@ -127,25 +127,12 @@ export class ProgramRunner {
 
   /** Whether any process of the program still runs. */
   get hasSurvivors(): boolean {
-    return this.#current?.processes.runs.some(each => !each.over.aborted) === true
+    return this.#current !== undefined && hasSurvivors(this.#current.processes.state)
   }
 
   /** Whether all processes run to which the peer passes callers. */
   get takesCalls(): boolean {
-    return (
-      this.hasSurvivors && this.#current?.processes.runs.some(each => each.over.aborted && isCalled(each)) === false
-    )
-  }
-
-  /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
-  forRehearsal(
-    stateDirectory: string,
-    overrides: Pick<ProgramPlace, 'onFailed' | 'databaseCopies' | 'overlays'> = {}
-  ): ProgramRunner {
-    const { stateDirectory: copyOf, volumes } = this.place
-    const copy = { stateDirectory, copyOf, volumes: volumes?.forRehearsal() }
-    const onlyReal = { databases: undefined, parts: undefined, databaseWatch: undefined }
-    return new ProgramRunner({ ...this.place, ...overrides, ...copy, ...onlyReal }, undefined, this.#ports)
+    return this.#current !== undefined && takesCalls(this.#current.processes.state)
   }
 
   /** Describes the commands of one version, with the limits of a plan. */
@@ -175,63 +162,74 @@ export class ProgramRunner {
     { program, values }: Pick<ProgramJob, 'program' | 'values'>,
     isSecond: boolean
   ): ProgramJob['endpoints'] {
-    return async () => {
-      const bound = await this.#ports.bind(program, values, isSecond)
-      // The network of a rehearsal has no other address.
-      return this.place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
-    }
+    return () => this.place.bindEndpoints(program, values, isSecond)
   }
 
-  /** Verifies the files of a plan, and checks the new ports of `job`, while the running program still serves. */
+  /** Does the slow work for a plan, and checks the new ports of `job`, while the running program still serves. */
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
     for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
       this.#folders.set(bundle, await this.place.folderOf(bundle))
     // The running program is not stopped for one that this machine cannot start.
-    if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
+    if (this.running?.job.version !== job.version) await assertNetworkPossible(job)
     await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
-    await this.running?.processes.remember()
-    if (this.running === undefined || job.copyOf !== undefined) return
-    const own = [this.running, this.#leaving]
+    await this.#current?.processes.remember()
+    if (!this.hasSurvivors) return
+    const own = [this.#current, this.#leaving]
       .flatMap(each => each?.processes.endpoints ?? [])
       .flatMap(({ port, binding }) => [port, binding?.port])
-    await assertFree((await job.endpoints()).filter(each => !own.includes(each.port)))
+    await assertFree(job.publish(await job.endpoints()).filter(each => !own.includes(each.port)))
+  }
+
+  /** Makes `reconcile` restart these processes. */
+  markForRestart(names: readonly string[]): void {
+    this.#restarts.push(...names)
   }
 
   /**
-   * Whether the program runs exactly as `job` would start it. If so, the listeners get the present bindings, and the processes that have
-   * ended start again. So do those that read a changed value, and those in `restarts`.
+   * Brings the running program to a job of the same version. It starts the processes that are down, and restarts those that are marked or
+   * read a changed value. The listeners get the present bindings.
    *
    * @param beforeStop runs before any process stops
-   * @throws InstarError if such a process does not get ready. The others keep running
+   * @returns false if the program must start as a whole instead
+   * @throws InstarError if a process does not get ready. The others keep running
    */
-  async keeps(
-    wanted: ProgramJob,
-    restarts: readonly string[] = [],
-    beforeStop?: () => Promise<void>
-  ): Promise<boolean> {
-    const current = this.#current
-    if (!this.hasSurvivors || current?.job.version !== wanted.version) return false
-    const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(current.processes.endpoints)) }
-    if (current.key !== (await keyOf(job))) return false
-    const names = [...restarts, ...current.processes.outdatedBy(job).map(each => each.name)]
-    const stale = processesOf(job.program).filter(each => names.includes(each.name))
-    if (stale.length === processesOf(job.program).length) return false
-    await this.onEndpoints?.(job.program, await job.endpoints())
-    if (stale.length > 0) {
-      await beforeStop?.()
-      current.end()
-      current.processes.resume()
-      await this.gate.drain(job.limits.drainMs)
-      await current.processes.dismiss(stale)
+  async reconcile(wanted: ProgramJob, beforeStop?: () => Promise<void>): Promise<boolean> {
+    const [current, marked] = [this.#current, this.#restarts.splice(0)]
+    if (current?.job.version !== wanted.version) return false
+    const { processes } = current
+    const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(processes.endpoints)) }
+    const [isSame, names] = [current.key === (await keyOf(job)), [...marked, ...processes.outdatedBy(job)]]
+    const outdated = processesOf(job.program).filter(each => !isSame || names.includes(each.name))
+    const decision = decideRestart(
+      processes.state,
+      outdated.map(each => each.name)
+    )
+    if (decision === 'all') return false
+    if (decision === 'later') {
+      this.markForRestart(marked)
+      const { values, config, endpoints } = current.job
+      await this.#startMissing({ ...job, values, config, endpoints }, current)
+      return true
     }
-    if (!current.over.aborted) return true
+    await this.onEndpoints?.(job.program, await job.endpoints())
+    if (outdated.length > 0) {
+      await assertLaunchable(job, outdated)
+      await beforeStop?.()
+      await this.#drain(current)
+      await processes.stop(names)
+    }
+    await this.#startMissing(job, current)
+    return true
+  }
+
+  async #startMissing(job: ProgramJob, current: Current): Promise<void> {
+    if (!current.over.aborted) return
     try {
-      this.#current = await this.#startProcesses(job, current, true)
+      this.#current = await this.#startProcesses(job, current)
     } catch (thrown) {
       if (this.#released !== undefined) this.release(this.#released)
       throw thrown
     }
-    return true
   }
 
   /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. Releases that overlap use none of those files. */
@@ -255,20 +253,29 @@ export class ProgramRunner {
     await this.occupy({ space }, job.signal)
     await enterVolumes(job, space)
     if (!isLeft) await job.containers?.enter(job)
-    // From here on, all calls to members come from this version.
-    if (job.copyOf === undefined) await job.members?.follow(job.version)
-    // A rehearsal's copy counts as restored data.
-    if (job.copyOf !== undefined && !this.#isEntered) await withinLimit(job, runAfterRestore)
-    this.#isEntered = true
+    await job.onEnter(job)
   }
 
-  /** Starts the program on a state, and waits until it is ready. Callers wait until `release`. @throws InstarError */
-  async start(job: ProgramJob, space: string): Promise<RunningProgram> {
+  /**
+   * Starts the program on a state, and waits until it is ready. Callers wait until `release`.
+   *
+   * @param migrated the result of the migrations that have just run on that state
+   * @throws InstarError
+   */
+  async start(job: ProgramJob, space: string, migrated?: Migrated): Promise<RunningProgram> {
     this.gate.hold()
-    await this.stop()
-    await this.onEndpoints?.(job.program, await job.endpoints())
-    await this.enterWithDatabases(job, space)
-    return (this.#current = await this.#launch(job, true))
+    try {
+      await this.stop()
+      await this.onEndpoints?.(job.program, await job.endpoints())
+      if (migrated?.processes === undefined) await this.enterWithDatabases(job, space)
+      this.#current = await this.#launch(job, migrated?.processes)
+    } catch (thrown) {
+      await migrated?.processes?.close()
+      throw thrown
+    }
+    this.#current.processes.portWaitMs += migrated?.waitedMs ?? 0
+    this.#watchAll(this.#current)
+    return this.#current
   }
 
   /** Runs migrations on a state without a snapshot. @throws InstarError */
@@ -276,7 +283,7 @@ export class ProgramRunner {
     if (migrations.length === 0) return
     await this.stop()
     await this.enterWithDatabases(job, space)
-    await withinLimit(job, ({ signal }) => runMigrations(migrations, signal))
+    await withinLimit(job, limited => runMigrations(migrations, limited))
   }
 
   /**
@@ -296,13 +303,18 @@ export class ProgramRunner {
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
     const { volumes } = this.place
-    const job = { ...next, isUpgrade, endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints)) }
+    const upgrade = { upgrade: 'withoutSnapshot', previousVersion: current.job.version } as const
+    const job = {
+      ...next,
+      ...(isUpgrade && upgrade),
+      endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints))
+    }
     const beside: Beside = (this.#beside = { currentSpace: spaces.current })
     volumes?.spare(current.job.program)
     await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
     await enterVolumes(job, spaces.next)
-    if (isUpgrade) await withinLimit(job, ({ signal }) => runMigrations(commandOf(job, 'onUpgrade'), signal))
-    beside.ready = await this.#launch(job, false)
+    if (isUpgrade) await withinLimit(job, limited => runMigrations(commandOf(job, 'onUpgrade'), limited))
+    beside.ready = await this.#launch(job)
     volumes?.spare(current.job.program, job.program)
     await beside.ready.processes.assertAllRun()
   }
@@ -327,7 +339,7 @@ export class ProgramRunner {
     old.end()
     old.processes.resume()
     this.place.volumes?.spare(old.job.program)
-    for (const process of next.processes.runs) this.#watch(process, next)
+    this.#watchAll(next)
     const hurry = new AbortController()
     this.#leaving = { ...leave, processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
   }
@@ -335,7 +347,7 @@ export class ProgramRunner {
   async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
     const untilMs = performance.now() + limitMs
     // With a `settled` check, the authors say that the workers must finish their jobs.
-    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.dismiss(workers))
+    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.stop(workers))
     await this.gate.awaitLeaving(limitMs, hurry)
     // The last requests may have begun a job.
     while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
@@ -343,7 +355,7 @@ export class ProgramRunner {
       await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
     }
     await Promise.all([this.gate.drainLeaving(job.limits.drainMs), dismissing])
-    await processes.stop()
+    await processes.close()
     this.#leaving = undefined
     this.place.volumes?.spare()
     this.onLeft?.()
@@ -360,7 +372,7 @@ export class ProgramRunner {
     const beside = this.#beside
     if (beside === undefined) return
     this.#beside = undefined
-    await beside.ready?.processes.stop()
+    await beside.ready?.processes.close()
     const job = this.#current?.job
     this.place.volumes?.spare(job?.program)
     // This undoes what the start has written into its roots. After a failure, the next start of any release does that.
@@ -375,20 +387,20 @@ export class ProgramRunner {
     if (job.parts !== undefined) await recordParts(job.parts)
   }
 
-  async #launch(job: ProgramJob, isWatched: boolean): Promise<Current> {
+  async #launch(job: ProgramJob, begun?: ProgramProcesses): Promise<Current> {
     const key = await keyOf(job)
     void job.databaseWatch?.beforeStart(job.program)
-    const processes = await ProgramProcesses.open(job)
+    const processes = begun ?? (await ProgramProcesses.open(job))
     const starting = { key, processes, replaced: new AbortController() }
-    return this.#startProcesses(job, starting, isWatched).catch(async (thrown: unknown) => {
-      await processes.stop()
+    return this.#startProcesses(job, starting).catch(async (thrown: unknown) => {
+      if (begun === undefined) await processes.close()
       throw thrown
     })
   }
 
-  async #startProcesses(job: ProgramJob, starting: Starting, isWatched: boolean): Promise<Current> {
+  async #startProcesses(job: ProgramJob, starting: Starting): Promise<Current> {
     const { processes } = starting
-    await processes.start(job, isWatched ? process => this.#watch(process, starting) : undefined)
+    await processes.start(job)
     const over = new AbortController()
     const end = (): void => over.abort()
     for (const process of processes.runs)
@@ -398,17 +410,19 @@ export class ProgramRunner {
     return { ...starting, job, port, over: over.signal, end }
   }
 
+  #watchAll(starting: Starting): void {
+    starting.processes.onReady = process => this.#watch(process, starting)
+    for (const process of starting.processes.runs) this.#watch(process, starting)
+  }
+
   #watch(process: ReadyProcess, { processes, replaced }: Starting): void {
-    const { job, endpoints, over, fail } = process
+    const { job, spec, over, fail } = process
+    const { endpoints } = process.check
     const { version, program } = job
-    if (isCalled(process)) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
+    if (spec.isCalled) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
     const named = defined({ process: nameOf(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
-    void process.ended.then(
-      cause =>
-        process.isDismissed ??
-        this.onEnded?.({ cause, ...named, crash: { isFirstStart: process.isFirstStart() } }, isMissing)
-    )
+    void process.crashed.then(({ cause, ...crash }) => this.onEnded?.({ cause, ...named, crash }, isMissing))
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
     const check = (): Promise<Unready | undefined> => processes.checkAlone(process)
@@ -434,10 +448,14 @@ export class ProgramRunner {
     const current = this.#current
     if (current === undefined) return
     this.#current = undefined
-    current.end()
-    current.processes.resume()
-    await this.gate.drain(current.job.limits.drainMs)
-    await current.processes.stop()
+    await this.#drain(current)
+    await current.processes.close()
+  }
+
+  #drain({ end, processes, job }: Current): Promise<void> {
+    end()
+    processes.resume()
+    return this.gate.drain(job.limits.drainMs)
   }
 
   /**
@@ -465,7 +483,7 @@ export function withPort(plan: HostPlan, program: RunningProgram | undefined): H
   return { ...plan, object: { ...plan.object, ...defined({ port: program?.port }) } }
 }
 
-/** Returns the own databases of a job. A rehearsal has none. */
+/** Returns the own databases of a job, if its environment has any. */
 export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
 }
@@ -483,11 +501,6 @@ function withoutSignal(job: ProgramJob): ProgramJob {
 
 function canAnswer({ processes, over }: RunningProgram): boolean {
   return !processes.isSuspended && !over.aborted
-}
-
-/** Whether the peer passes callers to a process. They must then wait while it is down. */
-function isCalled({ endpoints }: ReadyProcess): boolean {
-  return endpoints.some(each => !isDirect(each))
 }
 
 /** Describes what all processes share. If the key changes, the whole program must restart. */

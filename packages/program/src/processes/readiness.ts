@@ -32,6 +32,8 @@ export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   /** The checks of images give up by themselves. So a command that fails only after this time counts as unanswered. */
   readonly givesUpMs?: number | undefined
   readonly endpoints: readonly Checked[]
+  /** The names of the endpoints that may be closed. */
+  readonly skipped?: readonly string[]
   /** Lists the open ports. With it, the peer makes no empty TCP connections, for which MariaDB and sshd ban a caller that is not local. */
   readonly ports?: (() => Promise<readonly number[]>) | undefined
   /** Starts a command with the program's folder, placeholders and environment. */
@@ -84,12 +86,14 @@ export async function checkReady(
 
 function* stepsOf({
   ready,
-  endpoints,
+  endpoints: all,
+  skipped = [],
   launch,
   ports,
   givesUpMs = Infinity,
   name = 'ready'
 }: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
+  const endpoints = all.filter(each => !skipped.includes(each.name))
   for (const endpoint of endpoints) {
     const checks = endpoint.name === mainEndpoint ? [endpoint.ready, ready] : [endpoint.ready]
     const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
@@ -125,6 +129,18 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
 export async function isUnavailable({ endpoints, launch }: ReadyCheck, signal: AbortSignal): Promise<boolean> {
   const main = endpoints.filter(each => each.name === mainEndpoint && each.kind === 'http' && each.ready === undefined)
   return (await checkReady({ endpoints: main, ready: '/', launch }, 1000, signal))?.status === 503
+}
+
+/** Returns those of the named endpoints that accept no connection. One that the peer cannot check counts as open. */
+export async function findClosedEndpoints(
+  { endpoints, ports }: ReadyCheck,
+  names: readonly string[]
+): Promise<BoundEndpoint[]> {
+  const named = endpoints.filter(each => names.includes(each.name))
+  const results = await Promise.all(
+    named.map(each => checkPort(each, AbortSignal.timeout(readyCheckMs), ports).catch(() => undefined))
+  )
+  return named.filter((_, i) => results[i] !== undefined)
 }
 
 async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {

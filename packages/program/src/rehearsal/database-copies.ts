@@ -17,7 +17,8 @@ import { databaseServersOf } from '../databases/database-watch.js'
 import { Databases, type OwnDatabase } from '../databases/databases.js'
 import { loopback } from '../network/ports.js'
 import { assertSucceeded, createPostgresql } from '../databases/postgresql.js'
-import { untilExit, withinLimit, type ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { untilExit, withinLimit } from '../launch/job.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 
 interface Copy extends DatabaseCopy {

@@ -49,9 +49,10 @@ import { countDifferences } from '../files/compare-folders.js'
 import { discardSnapshot, sizeOfData } from '../files/data-folder.js'
 import { directoryOf } from '../files/directories.js'
 import { decideOverlap } from '../switch/overlap.js'
-import { directoriesOf } from '../launch/program-commands.js'
+import { directoriesOf } from '../launch/job.js'
 import { assertNetworkPossible } from '../network/program-network.js'
-import { databasesOf, withPort, type ProgramRunner } from '../processes/program-runner.js'
+import { databasesOf, ProgramRunner, withPort } from '../processes/program-runner.js'
+import { createRehearsalEnvironment } from './rehearsal-environment.js'
 import { copyFiles } from './rehearsal-files.js'
 import type { ReplayTarget, SampledRead } from '../replay/answer.js'
 import type { Baseline } from '../replay/differences.js'
@@ -161,12 +162,9 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
   return result
 }
 
-function runnerOn({ runner, stateDirectory, databaseCopies, overlays }: OnCopy, isQuiet = false): ProgramRunner {
-  return runner.forRehearsal(stateDirectory, {
-    databaseCopies,
-    overlays,
-    ...(isQuiet && { onFailed: () => undefined })
-  })
+function runnerOn(init: OnCopy, isQuiet = false): ProgramRunner {
+  const environment = createRehearsalEnvironment(init.runner.place, init)
+  return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
 }
 
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
@@ -406,7 +404,11 @@ async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Pro
   // `instar why` must keep showing the output of the new version.
   const runner = runnerOn(init, true)
   try {
-    await runner.start(jobOf({ ...init, runner }, plan.object), meta.spaces.object)
+    // Like the new version, it must open all ports that are open now.
+    await runner.start(
+      { ...jobOf({ ...init, runner }, plan.object), previousVersion: meta.current },
+      meta.spaces.object
+    )
     return await work(runner)
   } finally {
     await runner.stop()

@@ -1,25 +1,13 @@
 // Runs the commands that convert the data of a program: a transform or its reverse, the missing steps, and `onUpgrade`, in this order.
 
 import { delimiter, dirname, posix } from 'node:path'
-import {
-  endpointsOf,
-  InstarError,
-  isStepFile,
-  processesOf,
-  withDependencies,
-  type ProgramPlan,
-  type UpgradeStep
-} from '@instar/core'
+import { endpointsOf, InstarError, isStepFile, type ProgramPlan, type UpgradeStep } from '@instar/core'
 import { describeProcessExit } from '@instar/sandbox'
-import {
-  launch,
-  mentionsFullDisk,
-  reportFailure,
-  syncChanges,
-  untilExit,
-  type ProgramJob
-} from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { listDependencies, mentionsFullDisk, reportFailure, syncChanges, untilExit } from '../launch/job.js'
+import { launch } from '../launch/launch.js'
 import { ProgramProcesses } from '../processes/program-processes.js'
+import { decideStopAfterSteps, findUnsure } from '../supervisor/queries.js'
 
 /** One command, with the release whose files it sees. */
 export interface Migration {
@@ -54,29 +42,54 @@ export function commandOf(job: ProgramJob, name: 'migrate' | 'reverse' | 'onUpgr
   return words === undefined ? [] : [{ job, words }]
 }
 
+/** The result of the commands of an upgrade. */
+export interface Migrated {
+  /** Processes of the new version that must not get a second start. The caller starts the others, or closes all (R25). */
+  readonly processes?: ProgramProcesses | undefined
+  /** How long the peer has waited for the first starts of other releases. */
+  readonly waitedMs: number
+}
+
 /**
  * Runs commands on the data folder, and flushes the result to disk. The processes that start before the main process run meanwhile, because
  * one of them may be its database.
  *
+ * @param target the version that gets the data. Only an upgrade with a snapshot can leave processes running
  * @throws InstarError TransformFailed, HostFailed, DiskFull
  */
-export async function runMigrations(migrations: readonly Migration[], signal: AbortSignal): Promise<void> {
+export async function runMigrations(migrations: readonly Migration[], target: ProgramJob): Promise<Migrated> {
   const [first] = migrations
-  if (first === undefined) return
-  const job = { ...first.job, signal, isUpgrade: true }
+  if (first === undefined) return { waitedMs: 0 }
+  const { signal, previousVersion, upgrade = 'withoutSnapshot' } = target
+  const job = { ...first.job, signal, previousVersion, upgrade }
   const other = migrations.findIndex(each => each.job.version !== job.version)
   const count = other === -1 ? migrations.length : other
   const begunMs = Date.now()
-  const needed = withDependencies([job.process], processesOf(job.program)).filter(each => !each.isMain)
+  const needed = listDependencies(job)
   const processes = needed.length === 0 ? undefined : await ProgramProcesses.open(job)
+  let waitedMs = 0
   try {
-    await processes?.start(job, undefined, needed)
+    await processes?.start(job, needed)
     for (const each of migrations.slice(0, count)) await run({ ...each, job }, processes)
-  } finally {
-    await processes?.stop()
+    if (processes !== undefined && upgrade === 'withSnapshot') {
+      const stopping = decideStopAfterSteps(processes.state)
+      if (stopping !== 'all' && other === -1 && job.version === target.version) {
+        await processes.stop(stopping)
+        await syncChanges(job, begunMs)
+        return { processes, waitedMs }
+      }
+      const sinceMs = performance.now()
+      await processes.awaitMigrations(signal)
+      waitedMs = Math.floor(performance.now() - sinceMs)
+    }
+  } catch (thrown) {
+    await processes?.close()
+    throw thrown
   }
+  await processes?.close()
   await syncChanges(job, begunMs)
-  await runMigrations(migrations.slice(count), signal)
+  const rest = await runMigrations(migrations.slice(count), target)
+  return { ...rest, waitedMs: waitedMs + rest.waitedMs }
 }
 
 async function run({ job, words, step }: Migration, processes: ProgramProcesses | undefined): Promise<void> {
@@ -87,7 +100,7 @@ async function run({ job, words, step }: Migration, processes: ProgramProcesses 
   const how = describeProcessExit(exit)
   const subject = words === job.program.onUpgrade ? 'command of --on-upgrade' : step ? `step ${step}` : 'migration'
   // Unlike a server, a migration gets no further try, because it may have done a part of its work.
-  const unsure = processes?.unsure
+  const unsure = processes && findUnsure(processes.state, performance.now())
   const advice = unsure === undefined ? '' : ` The process ${unsure} may not have been ready: give it a health check.`
   throw new InstarError(
     mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',

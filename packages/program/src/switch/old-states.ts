@@ -7,7 +7,8 @@ import { storeOf } from '../files/binding.js'
 import { discardSnapshot, isLarge, sizesOfSnapshots } from '../files/data-folder.js'
 import { setFilesAside } from '../files/directories.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
-import { directoriesOf, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
+import type { ProgramJob, Environment } from '../launch/environment.js'
+import { directoriesOf } from '../launch/job.js'
 import { databasesOf } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
@@ -44,7 +45,7 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
 }
 
 /** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
-export async function deleteSpareCopies(place: ProgramPlace, isAsked: boolean): Promise<void> {
+export async function deleteSpareCopies(place: Environment, isAsked: boolean): Promise<void> {
   for (const each of directoriesOf(place)) {
     await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
     await maybeDeleteBase(each, !isAsked)
@@ -52,7 +53,7 @@ export async function deleteSpareCopies(place: ProgramPlace, isAsked: boolean): 
 }
 
 /** Spares the next start of the peer the reading of large folders. No program may run any more. */
-export async function saveAllFingerprints(place: ProgramPlace): Promise<void> {
+export async function saveAllFingerprints(place: Environment): Promise<void> {
   for (const each of directoriesOf(place)) if (await isLarge(each)) await saveFingerprints(each)
 }
 

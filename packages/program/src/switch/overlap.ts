@@ -12,7 +12,7 @@ import {
 import { choicesFor } from '../network/endpoint-binding.js'
 import { isDataFolderUnused } from '../files/directories.js'
 import { rootNamesOf } from '../files/roots.js'
-import type { ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
 
 /** Has neither field if the authors have not asked for an overlap, or if no other release runs. */
 export type OverlapDecision = Pick<RehearsedState, 'overlaps' | 'whyNoOverlap'>

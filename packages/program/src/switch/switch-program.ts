@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
 import { failedAt, stateError, withCopyFor } from '@instar/simulator-runtime/host'
 import { decideOverlap } from './overlap.js'
-import { prepareSandboxes } from '../launch/program-commands.js'
+import { prepareSandboxes } from '../launch/launch.js'
 import type { StateRecord } from './state-record.js'
 import {
   applyChanges,
@@ -16,6 +16,7 @@ import {
   commandsOf,
   convert,
   copyAhead,
+  describeUpgrade,
   discardSnapshots,
   finish,
   jobOf,
@@ -62,15 +63,18 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
   clock.hold()
   const record = await openRecord(init, () => runner.stop())
   // Each version starts once, because many programs then convert their files.
-  await applyChanges(init, record, async (change, next) => {
+  await applyChanges(init, record, async (change, version) => {
+    const next = { ...version, ...describeUpgrade(init, change) }
     const space = change.to.spaces.object
     const migrations = commandsOf(init, change.step)
+    if (change.made !== undefined) await runner.started?.processes.awaitMigrations(init.signal)
     await runner.stop()
+    if (change.made !== undefined)
+      return void (await runner.start(next, space, await convert(init, change, record.meta, migrations)))
     // A member of a cluster has no snapshot.
-    if (change.made === undefined && change.step?.program?.setsOwners) await next.containers?.setOwners(next)
-    if (change.made === undefined) await runner.migrate(next, space, migrations)
-    else await convert(init, change, record.meta, migrations)
-    await runner.start({ ...next, isUpgrade: init.plan.rollBack === undefined }, space)
+    if (change.step?.program?.setsOwners) await next.containers?.setOwners(next)
+    await runner.migrate(next, space, migrations)
+    await runner.start(next, space)
   })
   return finish(init, record)
 }

@@ -24,9 +24,12 @@ import { addedPaths, discardSnapshot, prepareReturn, prepareSnapshot, takeSnapsh
 import { findDirectory, findOccupant, openDirectory } from '../files/directories.js'
 import { deleteOtherDirectories, loadFingerprints } from '../files/snapshot-base.js'
 import { assertRollbackParts, recordParts } from '../files/state-parts.js'
-import { directoriesOf, enterVolumes, withinLimit, type ProgramJob } from '../launch/program-commands.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { directoriesOf, enterVolumes, withinLimit } from '../launch/job.js'
+import { assertLaunchable } from '../launch/launch.js'
+import { assertNetworkPossible } from '../network/program-network.js'
 import type { Requests } from '../network/program-gate.js'
-import { commandOf, migrationsOf, runMigrations, type Migration } from './migrations.js'
+import { commandOf, migrationsOf, runMigrations, type Migrated, type Migration } from './migrations.js'
 import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
 
@@ -68,14 +71,32 @@ export function jobOf(
   return runner.jobOf({ version, program }, { limits, values, signal })
 }
 
+/** Says how a change of the version affects the starts on its data. A rollback migrates nothing unseen. */
+export function describeUpgrade(
+  { plan }: ProgramSwitch,
+  { from, made }: StateChange
+): Pick<ProgramJob, 'upgrade' | 'previousVersion'> {
+  if (plan.rollBack !== undefined) return {}
+  return { upgrade: made === undefined ? 'withoutSnapshot' : 'withSnapshot', previousVersion: from.current }
+}
+
+/** Finds the failures of a switch that no running process can have caused. It starts no process, and stops none (R27). */
+export async function assertSwitchable(init: ProgramSwitch): Promise<void> {
+  const { plan, meta } = init
+  const job = jobOf(init, plan.object)
+  await assertLaunchable(job)
+  if (job.parts !== undefined && meta !== undefined) assertRollbackParts(job.parts, plan, meta)
+}
+
 /**
  * Unpacks the new release while the old one serves, and finds failures for which the old one need not stop. For example, another version
  * needs the own databases saved.
  */
-export async function prepare({ plan, runner, meta, clock, job }: Switching): Promise<void> {
+export async function prepare({ plan, runner, meta, clock, job, whileClosed }: Switching): Promise<void> {
   await runner.prepare(plan, job)
-  if (job.parts !== undefined && meta !== undefined) assertRollbackParts(job.parts, plan, meta)
-  const savesDatabases = meta !== undefined && meta.current !== job.version && job.copyOf === undefined
+  // A restart skips this check, because it is the remedy for a program that has taken all processes.
+  if (whileClosed !== undefined) await assertNetworkPossible(job)
+  const savesDatabases = whileClosed !== undefined || (meta !== undefined && meta.current !== job.version)
   const outcome = savesDatabases ? await job.databaseWatch?.check(job.program, 'own') : undefined
   if (outcome?.ok === false)
     throw new InstarError('DatabaseFailed', `The database ${outcome.silent} does not answer: bring its server back.`)
@@ -84,7 +105,7 @@ export async function prepare({ plan, runner, meta, clock, job }: Switching): Pr
 
 /** Prepares the snapshot or the return to one, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
 export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
-  const { stateDirectory, volumes, copyOf, launcher } = runner.place
+  const { stateDirectory, volumes, isDurable, launcher } = runner.place
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
   const onProgress = (snapshotBytes: number): void => {
     if (isDue('copy')) clock.reached('loaded', { snapshotBytes })
@@ -105,7 +126,7 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
     if (findOccupant(stateDirectory) === undefined) return
-    await prepareSnapshot(stateDirectory, copyOf === undefined, signal, { onProgress, openFiles })
+    await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
   } catch (thrown) {
     throw unbuildable(thrown, stateDirectory)
   }
@@ -216,10 +237,11 @@ async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta): Pro
 /** Builds the files of one change. The migration and its reverse both belong to the newer version. */
 export async function convert(
   init: ProgramSwitch,
-  { from, to, step }: StateChange,
+  change: StateChange,
   recorded: StateMeta,
   migrations: readonly Migration[]
-): Promise<void> {
+): Promise<Migrated> {
+  const { from, to, step } = change
   const { plan, runner, clock, signal } = init
   const isReverse = plan.rollBack !== undefined
   const newer = jobOf(init, { version: isReverse ? from.current : to.current, program: step?.program })
@@ -227,7 +249,8 @@ export async function convert(
   // Without this, the disk could fill up with one state for each version.
   await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
-  await snapshotAndMigrate(runner, newer, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
+  const job = { ...newer, previousVersion: from.current, ...describeUpgrade(init, change) }
+  return snapshotAndMigrate(runner, job, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
 }
 
 /** Returns the commands that one change of the version runs. */
@@ -244,7 +267,7 @@ export function snapshotAndMigrate(
   newer: ProgramJob,
   { from, to, isReverse }: { readonly from: string; readonly to: string; readonly isReverse: boolean },
   migrations: readonly Migration[]
-): Promise<void> {
+): Promise<Migrated> {
   return withinLimit(newer, async job => {
     await runner.enter(job, from, true)
     await databasesOf(job)?.leave(from, isReverse)
@@ -254,7 +277,7 @@ export function snapshotAndMigrate(
     if (job.parts !== undefined) await recordParts(job.parts, from)
     await job.containers?.enter(job)
     if (job.program.setsOwners && !isReverse) await job.containers?.setOwners(job)
-    await runMigrations(migrations, job.signal)
+    return runMigrations(migrations, job)
   })
 }
 

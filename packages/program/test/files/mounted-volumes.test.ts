@@ -9,11 +9,11 @@ const data = '/peer/state/data'
 it.each<[string, Partial<VolumesJob>, string | undefined, object]>([
   ['a program changes its data and its volumes', {}, undefined, { data, media: '/media' }],
   ['a program without volumes changes only its data', { volumes: undefined }, undefined, { data }],
-  ['a rehearsal changes the copy of a volume', { copyOf: '/real' }, '/copy', { data, media: '/copy' }],
-  ['a rehearsal changes no kept volume', { copyOf: '/real' }, undefined, { data }],
+  ['a rehearsal changes the copy of a volume', { outsideAccess: 'read' as const }, '/copy', { data, media: '/copy' }],
+  ['a rehearsal changes no kept volume', { outsideAccess: 'read' as const }, undefined, { data }],
   [
     'a rehearsal changes no folder below an overlay',
-    { copyOf: '/real', overlays: new Map([['media', {}]]) },
+    { outsideAccess: 'read' as const, overlays: new Map([['media', {}]]) },
     '/copy',
     { data }
   ]

@@ -10,7 +10,7 @@ function build(fields: Partial<ProgramPlan>, values: Partial<Parameters<typeof t
   const process = mainProcessOf({ ...plainProgram, ...fields })
   return toCommandLine(process.run, {
     ...{ process, data: '/data', folders: [{ name: 'media', path: '/media' }], endpoints: [port, admin] },
-    ...{ config: { SET: 'a', EMPTY: '' }, configNames: ['SET', 'EMPTY', 'UNSET'], isRehearsal: false },
+    ...{ config: { SET: 'a', EMPTY: '' }, configNames: ['SET', 'EMPTY', 'UNSET'] },
     databases: { placeholders: { db: 'address' }, env: { DB_URL: 'url' } },
     ...values
   })
@@ -65,9 +65,9 @@ describe('the environment', () => {
     expect(build({}, { endpoints: [{ ...port, process: 'web' }, admin] }).env).not.toHaveProperty('PORT')
   })
 
-  it('lets the authors replace PORT, but not the mark of a rehearsal', () => {
-    const { env } = build({ env: { PORT: '80', INSTAR_REHEARSAL: '0' } }, { isRehearsal: true })
-    expect(env).toMatchObject({ PORT: '80', INSTAR_REHEARSAL: '1' })
+  it('lets the authors replace PORT', () => {
+    const { env } = build({ env: { PORT: '80' } })
+    expect(env).toMatchObject({ PORT: '80' })
   })
 })
 

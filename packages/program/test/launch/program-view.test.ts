@@ -33,7 +33,7 @@ describe('a program', () => {
     const job = { ...createJob(root, { previous: 'old' }, [media]), values: ownMounts() }
     const { reach, ...paths } = await viewOfProgram(job, [], '/work', members)
     expect(paths).toEqual({ cwd: '/instar/release', data: `${root}/state/data`, folders: [media] })
-    expect(reach).toMatchObject({ isRehearsal: false, overlays: [], hide: [] })
+    expect(reach).toMatchObject({ overlays: [], hide: [] })
     expect(listMounts(reach)).toEqual({
       read: [release, '/members /instar/members', '~/photos /a'],
       write: ['~/state/data ~/state/data', '/work /work', '/volumes/media /volumes/media', '~/uploads /b']
@@ -43,10 +43,16 @@ describe('a program', () => {
   it('writes only to copies in a rehearsal, which it sees at the real paths', async () => {
     const job = createJob(root, {}, [media, { name: 'mail', path: '/mail', copy: '/copy' }])
     const { reach } = await viewOfProgram(
-      { ...job, values: ownMounts(), copyOf: '/real', overlays: new Map([['data', {}]]) },
+      {
+        ...job,
+        values: ownMounts(),
+        shownDirectory: '/real',
+        outsideAccess: 'read',
+        overlays: new Map([['data', {}]])
+      },
       []
     )
-    expect(reach).toMatchObject({ isRehearsal: true, overlays: [{ name: 'data', path: '/real/data' }] })
+    expect(reach).toMatchObject({ overlays: [{ name: 'data', path: '/real/data' }] })
     expect(listMounts(reach)).toEqual({
       read: [release, '/volumes/media /volumes/media', '~/photos /a', '~/uploads /b'],
       write: ['~/state/data /real/data', '/copy /mail']
@@ -86,7 +92,7 @@ describe('a program', () => {
     await expect(viewing).rejects.toHaveProperty('code', 'ProcessNotStarted')
   })
 
-  it("uses the machine's paths without a sandbox, and is never rehearsed there", async () => {
+  it("uses the machine's paths without a sandbox", async () => {
     const job = { ...createJob(root), volumes: undefined, launcher: { sandbox: undefined } }
     expect(await viewOfProgram(job, [])).toEqual({
       cwd: `${root}/new`,
@@ -94,7 +100,6 @@ describe('a program', () => {
       folders: [],
       reach: {}
     })
-    await expect(viewOfProgram({ ...job, copyOf: '/real' }, [])).rejects.toThrow('only in a sandbox')
   })
 })
 

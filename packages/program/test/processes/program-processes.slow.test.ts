@@ -5,7 +5,7 @@ import type { HostPlan, ProgramPlan } from '@instar/core'
 import { Launcher } from '@instar/sandbox'
 import { pino } from 'pino'
 import { beforeEach, expect, it, vi } from 'vitest'
-import type { ProgramOutput } from '../../src/launch/program-commands.js'
+import { createLiveEnvironment, type ProgramOutput } from '../../src/launch/environment.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { Watchdog } from '../../src/processes/program-watchdog.js'
 import { commandOf } from '../../src/switch/migrations.js'
@@ -49,7 +49,7 @@ beforeEach(async () => {
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({}, { write }) })
   const place = { launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder }
   const watchdog = new Watchdog({ silenceMs: 1200, onChange: () => undefined })
-  runner = new ProgramRunner({ ...place, onFailed: output => failed.push(output) }, watchdog)
+  runner = new ProgramRunner(createLiveEnvironment({ ...place, onFailed: output => failed.push(output) }), watchdog)
   return async () => {
     await runner.stop()
     await rm(folder, { recursive: true })
@@ -89,11 +89,11 @@ it('restarts a crashed process alone, and holds callers only if they go to that 
   process.kill(Number(await (await fetch(`http://127.0.0.1:${port}`)).text()), 'SIGKILL')
   expect(await webEnded).toMatchObject({ process: 'web' })
   expect(runner.gate.enter(1, vi.fn())).toBe('wait')
-  await expect(runner.keeps(jobWith())).rejects.toThrow('The process worker of version 1 ended before it was ready')
+  await expect(runner.reconcile(jobWith())).rejects.toThrow('The process worker of version 1 ended before it was ready')
   expect(runner.gate.enter(1, vi.fn())).toHaveProperty('port')
 
   await rm(pathOf('worker.broken'))
-  expect(await runner.keeps(jobWith())).toBe(true)
+  expect(await runner.reconcile(jobWith())).toBe(true)
   expect(await runner.check(60_000)).toBeUndefined()
   expect(await order()).toBe('+db setup +app +worker +worker')
 })

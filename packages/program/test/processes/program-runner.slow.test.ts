@@ -10,7 +10,8 @@ import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { Launcher, findSandbox } from '@instar/sandbox'
 import type { ProgramLease } from '../../src/network/program-gate.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
-import type { ProgramJob } from '../../src/launch/program-commands.js'
+import { createRehearsalEnvironment } from '../../src/rehearsal/rehearsal-environment.js'
+import { createLiveEnvironment, type ProgramJob } from '../../src/launch/environment.js'
 import { commandOf } from '../../src/switch/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 import { needs } from '../../../../test/fixtures/needs.js'
@@ -31,13 +32,15 @@ beforeEach(async () => {
   await mkdir(join(folder, 'files/old'), { recursive: true })
   await writeFile(join(folder, 'files/old/data'), 'old')
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) })
-  runner = new ProgramRunner({
-    launcher,
-    declaredNames: () => ['OTHER'],
-    onFailed,
-    folderOf: () => Promise.resolve(folder),
-    stateDirectory: folder
-  })
+  runner = new ProgramRunner(
+    createLiveEnvironment({
+      launcher,
+      declaredNames: () => ['OTHER'],
+      onFailed,
+      folderOf: () => Promise.resolve(folder),
+      stateDirectory: folder
+    })
+  )
   return async () => {
     await runner.stop()
     await rm(folder, { recursive: true })
@@ -49,7 +52,14 @@ async function useSandbox(): Promise<void> {
   await mkdir(join(folder, 'granted'))
   const { sandbox } = await findSandbox(dataPaths(folder), { read: [join(folder, 'granted')] })
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }), sandbox })
-  runner = new ProgramRunner({ launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder })
+  runner = new ProgramRunner(
+    createLiveEnvironment({ launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder })
+  )
+}
+
+function createRehearsal(): ProgramRunner {
+  const copy = { stateDirectory: join(folder, 'copy'), databaseCopies: [] }
+  return new ProgramRunner(createRehearsalEnvironment(runner.place, copy))
 }
 
 function jobWith(
@@ -62,7 +72,7 @@ function jobWith(
 }
 
 async function started(job: ProgramJob) {
-  if (!(await runner.keeps(job))) await runner.start(job, 'old')
+  if (!(await runner.reconcile(job))) await runner.start(job, 'old')
   const port = runner.running!.port!
   const answer = await fetch(`http://127.0.0.1:${port}`)
   return { port, ...((await answer.json()) as { pid: number; argv: string[]; env: Record<string, string> }) }
@@ -185,7 +195,7 @@ it(
     await useSandbox()
     const { port } = await started(jobWith())
     await mkdir(join(folder, 'copy/files/old'), { recursive: true })
-    const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+    const rehearsal = createRehearsal()
     const harm = `fetch('http://127.0.0.1:${port}').then(() => 'online', () => 'offline').then(text => {
     require('node:fs').writeFileSync('${folder}/data/data', text); ${server} })`
     try {
@@ -219,14 +229,14 @@ it('keeps a rehearsed migration from the Unix sockets of other services', needs(
     )
   await migrate(runner)
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
-  await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
+  await expect(migrate(createRehearsal())).rejects.toThrow(/connect E/)
 })
 
 it('lets a rehearsed `ready` command reach the copy, and never the live program', needs('bubblewrap'), async () => {
   await useSandbox()
   const { port } = await started(jobWith())
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
-  const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+  const rehearsal = createRehearsal()
   const ask = `fetch('http://127.0.0.1:${port}').then(answer => answer.text())
     .then(text => require('node:fs').writeFileSync('{data}/answer', text))`
   const job = jobWith({ rehearse: run, ready: ['{node}', '-e', ask] }, { at: rehearsal })
@@ -248,7 +258,7 @@ it('checks each endpoint in a rehearsal, also over UDP', needs('bubblewrap'), as
   await useSandbox()
   await started(jobWith())
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
-  const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+  const rehearsal = createRehearsal()
   const socket = `const udp = require('node:dgram').createSocket('udp4'); udp.on('message', (text, from) =>`
   const both = ['{node}', '-e', `${socket} udp.send(text, from.port)).bind({dns}); ${server}`]
   const ready = ['{node}', '-e', `${socket} udp.close()).send('?', {dns})`]

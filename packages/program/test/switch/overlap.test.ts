@@ -6,7 +6,7 @@ import type { Sandbox } from '@instar/sandbox'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { writeBinding } from '../../src/files/binding.js'
 import { decideOverlap } from '../../src/switch/overlap.js'
-import type { ProgramJob } from '../../src/launch/program-commands.js'
+import type { ProgramJob } from '../../src/launch/environment.js'
 import { viewOfProgram } from '../../src/launch/program-view.js'
 
 let folder: string

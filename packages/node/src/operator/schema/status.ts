@@ -205,6 +205,10 @@ const hostStatusSchema = z.object({
     })
     .optional(),
   timers: count.optional().describe('The number of timers that the object has set.'),
+  isInFirstStart: z
+    .literal(true)
+    .optional()
+    .describe('A service without a check may be migrating its data. The commit, backups and restarts wait.'),
   crashLoop: z.string().optional().describe('Present while the running version keeps crashing: how often, and why.'),
   unready: z.string().optional().describe('Present while the running program fails its `ready` check: why.'),
   lastError: z.string().optional()

@@ -1,6 +1,16 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, requiredConfigOf, InstarError, limitGate, type PeerState, toGrant, wholeWords } from '@instar/core'
+import {
+  defined,
+  firstStartWait,
+  isInFirstStart,
+  requiredConfigOf,
+  InstarError,
+  limitGate,
+  type PeerState,
+  toGrant,
+  wholeWords
+} from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
 import { endpointBoundBy, type FolderVolumes, type ProgramDriver } from '@instar/program'
@@ -121,6 +131,7 @@ function whyPending(state: Readonly<PeerState>): string | undefined {
   const { host } = state
   if (host.status === 'up' && host.plan?.configChanges === host.configChanges) return undefined
   if (host.switching !== undefined) return 'The service is restarting.'
+  if (isInFirstStart(state)) return `It restarts later, because ${firstStartWait.words}.`
   const limit = limitGate(state, 'restart', readNow())
   if (host.status === 'up' && host.lastError === undefined && !limit.open)
     return `It restarts with the new values when its group allows that: ${wholeWords(limit.why)}.`

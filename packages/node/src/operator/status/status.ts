@@ -10,6 +10,7 @@ import {
   chainIdPrefix,
   crashLoopOf,
   crashLoopWords,
+  isInFirstStart,
   divergedAt,
   isAhead,
   localStopOf,
@@ -152,6 +153,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
       ...from.host,
       plan: state.host.plan?.plan ?? 0,
       restarts: state.host.crashes,
+      ...(isInFirstStart(state) && { isInFirstStart: true }),
       ...defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
     },
     ...defined({ endpoints: from.endpoints }),

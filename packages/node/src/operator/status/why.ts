@@ -107,7 +107,8 @@ export function rollbackTerms(
   if (state.lineage === undefined || phase === 'committed' || phase === 'retired') return undefined
   const upgrade = upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined) return undefined
-  const fallback = fallbackReason(state, progress)
+  const failure = progress.trial?.failure
+  const fallback = failure?.code === 'interrupted' ? failure.words : fallbackReason(state, progress)
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
   const before = usesChannels(state) ? versionBefore(state.log, state.lineage, version) : version - 1
   const old = followsSkip(state, version) ? rollbackTargetOf(state, version) : before

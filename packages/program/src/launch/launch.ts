@@ -1,0 +1,131 @@
+// Launches the commands of a program. `describeLaunch` builds each launch as data, which the environment's launcher then runs.
+
+import { dirname } from 'node:path'
+import { defined, InstarError, processesOf, requiredConfigOf, stopMsDefault, toConfigCommand } from '@instar/core'
+import { createRedaction, type Command, type Reach, type RunningCommand } from '@instar/sandbox'
+import { hasPrivateNetwork } from '../network/ports.js'
+import {
+  assertMachineFits,
+  networkFilesOf,
+  openNetworkOfCommand,
+  type ProgramNetwork
+} from '../network/program-network.js'
+import { databaseValuesOf, toCommandLine } from './command-line.js'
+import type { ProgramJob } from './environment.js'
+import { nameOf } from './job.js'
+import { viewOfMembers } from './member-view.js'
+import { machineZone, ownVariablesOf } from './own-settings.js'
+import { assertMountsUsable, viewOfProgram } from './program-view.js'
+
+interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
+  /** The value of `{file}`. The command may write to its folder. */
+  readonly file?: string
+  /** The open network of the program. Without it, a program with a private network gets one for this command. */
+  readonly network?: ProgramNetwork | undefined
+}
+
+/** Starts one of a program's commands. */
+export async function launch(
+  job: ProgramJob,
+  words: readonly string[],
+  options: LaunchOptions
+): Promise<RunningCommand> {
+  const own = options.network === undefined ? await openNetworkOfCommand(job) : undefined
+  if (own === undefined) return job.launcher.start(await describeLaunch(job, words, options))
+  try {
+    return await job.launcher.start(
+      await describeLaunch(job, words, { ...options, network: own, afterwards: own.close })
+    )
+  } catch (thrown) {
+    await own.close()
+    throw thrown
+  }
+}
+
+/**
+ * Sets up the sandboxes of a program's processes while the old program still serves. Call the launcher's `discardPrepared` in the end. A
+ * private network cannot be prepared, because the old program still has its ports and roots. Never rejects.
+ */
+export async function prepareSandboxes(job: ProgramJob): Promise<void> {
+  if (hasPrivateNetwork(job.program)) return
+  for (const process of processesOf(job.program))
+    await describeLaunch({ ...job, process }, process.run, { source: 'program' }).then(
+      command => job.launcher.prepare(command),
+      // The start reports the same error.
+      () => undefined
+    )
+}
+
+/**
+ * Validates everything that the launch of these processes needs from the operator. It starts no process, so call it before a stop (R27).
+ *
+ * @throws InstarError ConfigNeeded, ProcessNotStarted, StateDamaged
+ */
+export async function assertLaunchable(job: ProgramJob, processes = processesOf(job.program)): Promise<void> {
+  assertConfigured(job)
+  job.volumes?.assertUsable(job.program)
+  if (job.launcher.sandbox !== undefined) for (const process of processes) assertMountsUsable({ ...job, process })
+  await assertMachineFits(job, processes)
+}
+
+function assertConfigured({ program, values, version }: ProgramJob): void {
+  const missing = requiredConfigOf(program).find(name => values[name] === undefined)
+  if (missing !== undefined)
+    throw new InstarError(
+      'ConfigNeeded',
+      `${missing} is not set for version ${version}: use \`${toConfigCommand(missing)}\`.`
+    )
+}
+
+async function describeLaunch(
+  job: ProgramJob,
+  words: readonly string[],
+  { source, group, network, file, afterwards, inside, terminal }: LaunchOptions
+): Promise<Command> {
+  const { version, config } = job
+  assertConfigured(job)
+  const members = await viewOfMembers(job, () => job.listMembers(job))
+  const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)
+  const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
+  const databases = databaseValuesOf(job.program, job.bindDatabases(job.values))
+  const { argv, env } = toCommandLine(words, {
+    process: job.process,
+    data,
+    folders,
+    previous,
+    endpoints: await job.endpoints(),
+    config,
+    configNames: job.program.config,
+    databases,
+    file,
+    fillMembers: members.fill
+  })
+  const own = ownVariablesOf(job)
+  const implied = { TZ: job.process.image?.container && machineZone()?.name, TERM: terminal && 'xterm' }
+  return {
+    // The operator may mean braces as they are, and an image has its own paths.
+    argv: source === 'exec' && job.process.image ? words : argv,
+    terminal,
+    reach: { ...reach, namespaces: network?.namespaces, container: network && containerOf(job, network) },
+    inside,
+    afterwards,
+    group,
+    process: source === 'program' ? nameOf(job) : undefined,
+    env: { ...defined(implied), ...env, ...own },
+    cwd,
+    version,
+    source,
+    stopMs: source === 'program' ? (job.process.stopMs ?? stopMsDefault) : undefined,
+    redact: createRedaction({ ...config, ...own, ...Object.fromEntries(bindings) })
+  }
+}
+
+function containerOf(job: ProgramJob, { networkOf }: ProgramNetwork): Reach['container'] {
+  const { process, config } = job
+  const container = process.image?.container
+  if (container === undefined) return undefined
+  const network = networkOf(process.name)
+  const secrets = Object.entries(container.secrets ?? {}).map(([path, name]) => [path, config[name] ?? ''] as const)
+  const files = { ...networkFilesOf(job, process, network === 'machine'), ...Object.fromEntries(secrets) }
+  return { ...container, network, files }
+}

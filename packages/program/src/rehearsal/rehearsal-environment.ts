@@ -1,0 +1,94 @@
+// Lists all differences between a rehearsal and the live program. A rehearsal reaches nothing live (R23).
+
+import { randomUUID } from 'node:crypto'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { invariant, mainEndpoint, rehearsalCommandOf } from '@instar/core'
+import type { Command } from '@instar/sandbox'
+import { runAfterRestore } from '../databases/databases.js'
+import type { Environment, ProgramJob } from '../launch/environment.js'
+import { withinLimit } from '../launch/job.js'
+import { membersFileName, type MemberList, type MemberSource } from '../launch/member-view.js'
+import { loopback, portInside } from '../network/ports.js'
+
+type Copy = Pick<Environment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
+
+/** Returns the environment for a copy of the live data. It names each part of `live` that it shares, so that no new part leaks in. */
+export function createRehearsalEnvironment(live: Environment, copy: Copy): Environment {
+  const { folderOf, containers, history, declaredNames, members } = live
+  const { stateDirectory, overlays, databaseCopies } = copy
+  let isEntered = false
+  return {
+    folderOf,
+    containers,
+    history,
+    declaredNames,
+    stateDirectory,
+    overlays,
+    databaseCopies,
+    launcher: isolateLauncher(live.launcher),
+    volumes: live.volumes?.forRehearsal(),
+    shownDirectory: live.stateDirectory,
+    outsideAccess: 'read',
+    isDurable: false,
+    hasUplink: false,
+    bindEndpoints: async (...wanted) =>
+      (await live.bindEndpoints(...wanted)).map(each => ({ ...each, host: loopback })),
+    // A host queries the main endpoint, through any free port.
+    publish: endpoints =>
+      endpoints
+        .filter(each => each.name === mainEndpoint)
+        .map(each => ({ ...each, port: 0, inside: { host: loopback, port: portInside(each) } })),
+    bindDatabases: () => Object.fromEntries(databaseCopies.map(each => [`database.${each.name}`, each.binding])),
+    listMembers: async job => members && listOnlySelf(members, job),
+    chooseCommand: ({ program, process }) => {
+      const words = process.isMain ? rehearsalCommandOf(program) : process.run
+      invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
+      return words
+    },
+    // The copy counts as restored data.
+    onEnter: async job => {
+      if (!isEntered) await withinLimit(job, runAfterRestore)
+      isEntered = true
+    },
+    onFailed: output => live.onFailed?.({ ...output, rehearsal: true })
+  }
+}
+
+function isolateLauncher(launcher: Environment['launcher']): Environment['launcher'] {
+  invariant(launcher.sandbox !== undefined, 'a program is rehearsed only in a sandbox')
+  return {
+    sandbox: launcher.sandbox,
+    start: command => launcher.start(isolateCommand(command)),
+    openNamespaces: init => launcher.openNamespaces({ ...init, ports: undefined, isVolatile: true }),
+    openFiles: () => launcher.openFiles(),
+    // The prepared sandboxes belong to the live program.
+    prepare: () => Promise.resolve(),
+    discardPrepared: () => Promise.resolve()
+  }
+}
+
+function isolateCommand({ reach, env, source, ...command }: Command): Command {
+  const container = reach?.container && { ...reach.container, devices: undefined }
+  return {
+    ...command,
+    reach: { ...reach, container, isRehearsal: true },
+    env: { ...env, INSTAR_REHEARSAL: '1' },
+    source: source === 'check' ? source : 'rehearsal',
+    // After a crash of the peer, the copy is not worth saving.
+    stopMs: undefined
+  }
+}
+
+/** The program is the only member, and its addresses lead straight to its own ports. */
+async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<MemberList> {
+  const folder = join(dirname(job.stateDirectory), 'members')
+  const ports = new Map((await job.endpoints()).map(each => [each.name, portInside(each)]))
+  const list = members.listAlone(job.version, name => `${loopback}:${ports.get(name)}`)
+  await mkdir(folder, { recursive: true })
+  // Another process of the program may be reading the file.
+  const next = join(folder, randomUUID())
+  await writeFile(next, JSON.stringify(list))
+  await rename(next, join(folder, membersFileName))
+  return { folder, list }
+}
