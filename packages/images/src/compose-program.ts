@@ -97,7 +97,7 @@ async function build(
     ...defined(chosen),
     name: main,
     config: [...required, ...optional],
-    endpoints,
+    endpoints: markOptionalPorts(endpoints, processes),
     ...(optional.length > 0 && { optionalConfig: [...optional] }),
     ...(Object.keys(others).length > 0 && { processes: others }),
     ...(mounts.kept.size > 0 && {
@@ -167,9 +167,21 @@ function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: 
 }
 
 function portHints(endpoints: Endpoints): string[] {
-  const count = Object.keys(endpoints).length
-  if (count === 0) return ['No service has `ports`, so the program has no endpoint.']
-  return count > 1
-    ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
-    : []
+  return Object.keys(endpoints).length === 0 ? ['No service has `ports`, so the program has no endpoint.'] : []
+}
+
+/**
+ * Many files publish a port that opens only with certain settings, such as 443 with a certificate. So a service must open only the main
+ * endpoint. A service that has neither that nor a check must open its first TCP port.
+ */
+function markOptionalPorts(endpoints: Endpoints, processes: NonNullable<Program['processes']>): Endpoints {
+  const marked = { ...endpoints }
+  const proven = new Set([endpoints[mainEndpoint]?.process])
+  for (const [name, endpoint] of Object.entries(endpoints)) {
+    const { process = '', kind } = endpoint
+    if (name === mainEndpoint || kind === 'udp') continue
+    if (proven.has(process) || processes[process]?.ready !== undefined) marked[name] = { ...endpoint, optional: true }
+    proven.add(process)
+  }
+  return marked
 }
