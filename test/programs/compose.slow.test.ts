@@ -15,6 +15,7 @@ services:
   web:
     image: ./app.tar
     command: httpd -f -p 80 -h /www
+    healthcheck: { test: pidof httpd }
     environment: [PASSED, 'GREETING=\${WORD:-hello} \${NAME}\${WORD:+!}']
     ports: ['8080:80']
     volumes: ['./motd:/data/motd:ro', './data:/data', './app.ini:/app.ini']
@@ -23,6 +24,7 @@ services:
     image: ./app.tar
     container_name: behind
     command: httpd -f -p 81 -h /www
+    healthcheck: { test: pidof httpd }
     environment: { GREETING: back }
 ${more}`
 

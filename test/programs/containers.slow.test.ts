@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { quickly } from '../fixtures/releases.js'
 import { runs, sh } from './shell-image.js'
-import { at, authorOfStack, options, patience, startStack, writeStack } from './stacks.js'
+import { at, authorOfStack, checked, options, patience, startStack, writeStack } from './stacks.js'
 
 test('each service has real users, process 1, a network, and the settings of its file', options, async () => {
   const web = {
@@ -48,7 +48,7 @@ test(
   'a release waits for each grant, which lasts, and its rehearsal gets neither network nor device',
   options,
   async () => {
-    const web = { ports: ['80'], volumes: ['./data:/data'] }
+    const web = { ...checked, ports: ['80'], volumes: ['./data:/data'] }
     const { author, peer } = await startStack({ web })
     const probe = {
       ...{ network_mode: 'host', devices: ['/dev/zero:/dev/sensor'], volumes: web.volumes },

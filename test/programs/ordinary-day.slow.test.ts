@@ -7,7 +7,7 @@ import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { quickly } from '../fixtures/releases.js'
 import { runs, serve, sh } from './shell-image.js'
-import { after, options, patience, startStack, writeStack } from './stacks.js'
+import { after, checked, options, patience, startStack, writeStack } from './stacks.js'
 import { begin, run, atTerminal } from './ordinary-day.js'
 
 test('a command has the user, variables, input, terminal and exit code of its process', options, async () => {
@@ -39,7 +39,7 @@ test('a restart or a value restarts only its processes, and the log shows their 
     volumes: ['./data:/data']
   })
   const stack = (MODE: string) => ({
-    web: { ...service('web', { MODE }), ports: ['80'] },
+    web: { ...service('web', { MODE }), ...checked, ports: ['80'] },
     db: service('db', { KEY: '${KEY:-none}' })
   })
   const { author, peer } = await startStack(stack('a'))

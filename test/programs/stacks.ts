@@ -21,6 +21,9 @@ export const after = (script: string) => ({
   command: ['sh', '-c', `${script.replaceAll('$', '$$$$')}\nexec httpd -f -h /www`]
 })
 
+/** Gives a service a health check. Without one, each change of it delays the commit by a minute (R25). */
+export const checked = { healthcheck: { test: 'pidof httpd' } }
+
 /** A script that runs another one in a neighbour. */
 export const at = (service: string, script: string) => `wget -qO- ${service}/cgi-bin/sh --post-data='${script}'`
 

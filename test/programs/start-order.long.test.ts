@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { quickly } from '../fixtures/releases.js'
-import { runs, sh } from './shell-image.js'
-import { after, at, options, patience, startStack, writeStack } from './stacks.js'
+import { runs, serve, sh } from './shell-image.js'
+import { after, at, checked, options, patience, startStack, writeStack } from './stacks.js'
 
 test('only the service that ended starts again, and an upgrade waits for the port of a slow one', options, async () => {
   const stack = (version: number) => ({
@@ -14,7 +14,8 @@ test('only the service that ended starts again, and an upgrade waits for the por
   })
   const { author, peer } = await startStack(stack(1))
   writeStack(author, stack(2))
-  await author.succeed(`release compose.yaml ${quickly}`)
+  await author.succeed(`release compose.yaml ${quickly} --no-wait`)
+  await runs(peer, 2)
   expect(await sh(peer, 'echo $(cat /data/db), $(uniq /data/web), $(grep -c 2 /data/web)')).toBe('1 2, 1 2, 1')
 })
 
@@ -73,3 +74,33 @@ test('a service opens the port of another one, whose network it shares', options
   })
   expect(await sh(peer, 'cat /proc/1/comm')).toBe('httpd')
 })
+
+test('a further port may stay closed, until it has been open under the old release', options, async () => {
+  const stack = (script: string) => ({ web: { ...checked, ...after(script), ports: ['80', '443'] } })
+  const { author, peer } = await startStack(stack('true'))
+  const warnings = async () => (await peer.status()).warnings?.join() ?? ''
+  expect(await warnings()).toContain('has not opened port 443')
+  writeStack(author, stack('[ ! -e /certificate ] || httpd -p 443 -h /www'))
+  await author.succeed(`release compose.yaml ${quickly}`)
+  await sh(peer, 'touch /certificate; httpd -p 443 -h /www')
+  await expect.poll(warnings, patience).not.toContain('port 443')
+  writeStack(author, stack('true'))
+  expect(await author.fail(1, `release compose.yaml --start-timeout 5s ${quickly}`)).toMatch(/port 443.*no connection/)
+})
+
+test(
+  'a stop of the peer waits for a first start, so that the next start sets nothing aside (R25)',
+  options,
+  async () => {
+    const stack = (script: string) => ({ web: { ...after(script), ports: ['80'], volumes: ['./data:/data'] } })
+    const { author, peer } = await startStack(stack('true'))
+    writeStack(author, stack(': changed'))
+    await author.succeed(`release compose.yaml --start-timeout 10s --no-wait ${quickly}`)
+    await runs(peer, 2)
+    await sh(peer, 'touch /data/note')
+    await peer.stop()
+    await serve(peer)
+    await peer.until('commits', ({ versions }) => versions.at(-1)?.phase === 'committed')
+    expect(await sh(peer, 'ls /data')).toBe('note')
+  }
+)

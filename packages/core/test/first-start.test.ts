@@ -61,20 +61,20 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     repair: () => simulation.publish(log[2]!.descriptor),
     order: (word: 'approve' | 'rollBack' | 'resume') => peer.input({ fact: 'operator', word, version: 2 }),
     reason: () => wholeWords(peer.state.versions.get(2)?.reason),
-    finish(): void {
+    finish: (): void => {
       if (!world.isInFirstStart || peer.state.host.switching !== undefined) return
       if (world.isMigrating) world.data = 'whole'
       interrupt()
       peer.input({ fact: 'firstStartEnded', version: 2, outcome: 'finished' })
     },
-    crash(isBlamed: boolean): void {
+    crash: (isBlamed: boolean): void => {
       const [{ plan, switching }, isFirstStart] = [peer.state.host, world.isInFirstStart]
       if (plan === undefined || switching !== undefined) return
       interrupt()
       const cause = toReason('hostEnded', 'exit')
       peer.input({ fact: 'hostExited', plan: plan.plan, cause, isFirstStart, ...(isBlamed && { crash: true }) })
     },
-    reboot(): void {
+    reboot: (): void => {
       interrupt()
       peer.kill()
       peer.boot()

@@ -254,6 +254,13 @@ describe('a compose file', needs('docker-compose'), () => {
       ).toMatchObject({ port: { port: 8080 }, port_81: { port: 81 } })
   })
 
+  it('requires only the main endpoint, and the first port of another service without a check', async () => {
+    const mail = 'mail: { image: ./app, ports: [25, 465], healthcheck: { disable: true } }'
+    const text = web(`ports: [22, 80, 443] }, ${mail}, db: { image: ./app, ports: [5432], healthcheck: { test: ping }`)
+    const { endpoints = {} } = (await (await createProject())(text)).program
+    expect(Object.keys(endpoints).filter(name => !endpoints[name]?.optional)).toEqual(['port_25', 'port'])
+  })
+
   it('lets two services publish the same inner port', async () => {
     const build = await createProject()
     const text = web('ports: ["80:80"] }, two: { image: ./app, ports: ["81:80"]')

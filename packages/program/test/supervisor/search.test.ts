@@ -89,12 +89,13 @@ class Boot {
     else if (action === 'wait') this.#tick(Math.min(this.#wakeMs ?? Infinity, this.#nowMs + pick * 10_000))
     else if (action === 'reboot') this.isOver = true
     else if (action === 'halt') this.#close()
-    else if (action === 'crash' || action === 'finish') phase && this.#exit(name, action === 'finish')
-    else if (action === 'late')
-      phase === 'starting' && this.#live.delete(name) && this.#send({ event: 'startFailed', name })
-    else if (action === 'freeze') phase === 'ready' && this.#send({ event: 'unresponsive', name })
     else if (action === 'listen') this.#send({ event: 'listening', name: named })
-    else if (isIdle) this.#operate(action, named)
+    else if (action === 'freeze' && phase === 'ready') this.#send({ event: 'unresponsive', name })
+    else if ((action === 'crash' || action === 'finish') && phase) this.#exit(name, action === 'finish')
+    else if (action === 'late' && phase === 'starting') {
+      this.#live.delete(name)
+      this.#send({ event: 'startFailed', name })
+    } else if (isIdle) this.#operate(action, named)
     this.#drive()
   }
 
@@ -112,7 +113,7 @@ class Boot {
     assert(this.isOver, 'the program does not stop')
   }
 
-  #operate(action: 'exec' | 'backup' | 'restart', name: string): void {
+  #operate(action: Action, name: string): void {
     if (action === 'exec') {
       this.#execs.set(++this.#lastExec, { name })
       this.#send({ event: 'execStarted', id: this.#lastExec, name })
@@ -189,7 +190,8 @@ class Boot {
       case 'reportFirstStart':
         if (effect.outcome === 'finished') return this.#complete()
         // The core hears of it only after the switch, and then returns to the snapshot.
-        return void (this.#isUpgrading || this.#isClosing || this.#agenda.push(() => this.#close()))
+        if (!this.#isUpgrading && !this.#isClosing) this.#agenda.push(() => this.#close())
+        return
       case 'wake':
         assert(effect.atMs > this.#nowMs, 'the supervisor spins')
         this.#wakeMs = effect.atMs

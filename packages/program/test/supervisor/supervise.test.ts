@@ -29,7 +29,7 @@ function supervised(services: Record<string, Service>, options: StackOptions = {
     exit: (name: string, code = 1) => send({ event: 'exited', name, isSuccess: code === 0 }),
     stop: (...names: string[]) => send({ event: 'stop', names }),
     failure: () => ask.findStartFailure(state),
-    at(nowMs: number): string {
+    at: (nowMs: number): string => {
       clock.nowMs = nowMs
       return send({ event: 'tick' })
     }

@@ -1,0 +1,39 @@
+// A service opens its port, and then migrates. A second start would skip the rest. The variants need no processes: see
+// packages/program/test/supervisor and packages/core/test/first-start.test.ts.
+
+import { expect, test } from 'vitest'
+import { quickly } from '../fixtures/releases.js'
+import { runs, serve, sh } from './shell-image.js'
+import { checked, options, patience, startStack, writeStack } from './stacks.js'
+
+const volumes = ['./data:/data']
+const stack = (script: string) => ({
+  backend: { volumes, command: ['sh', '-c', `httpd -h /www; cd /data; ${script}`] },
+  web: { ...checked, volumes, ports: ['80'], depends_on: ['backend'] }
+})
+/** It exits after its work, so that the test need not wait for the period. */
+const migration = '[ -e notes ] || { echo half > notes; until [ -e go ]; do sleep 0.1; done; echo whole > notes; }'
+
+test(
+  'a migration survives --on-upgrade, a restart and a backup, and begins anew after a kill (R25)',
+  options,
+  async () => {
+    const { author, peer } = await startStack(stack('exec sleep 600'))
+    writeStack(author, stack(migration))
+    await author.succeed(`release compose.yaml --on-upgrade true --no-wait ${quickly}`)
+    await runs(peer, 2)
+    await sh(peer, 'touch /data/first-attempt')
+    await peer.kill()
+    await serve(peer)
+    await peer.until('tries again', ({ host, setAside }) => host.isInFirstStart === true && setAside !== undefined)
+    await expect.poll(() => sh(peer, 'ls /data'), patience).toBe('notes')
+
+    expect((await peer.control.restart('backend')).pending).toContain('It restarts later')
+    const backup = peer.control.copyForBackup()
+    await peer.until('delays the commit', ({ versions }) => versions.at(-1)?.code === 'firstStart')
+    await sh(peer, 'touch /data/go')
+    await backup
+    await peer.until('commits', ({ versions }) => versions.at(-1)?.phase === 'committed')
+    expect(await sh(peer, 'cat /data/notes')).toBe('whole')
+  }
+)
