@@ -37,3 +37,4 @@ export {
   serviceVersionAt,
   type PeerProgress
 } from './roll-out/roll-out.js'
+export { assertStepOrder } from './draft/step-order.js'

@@ -16,6 +16,7 @@ import {
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import {
   assertCallsServed,
+  assertStepOrder,
   assertStillSupported,
   contractHash,
   unknownContract,
@@ -72,6 +73,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
     })
     assertStillSupported(entry, { ...facts, program: builtProgram?.program, back: 'none' })
     assertNoSecrets(builtProgram, init.public)
+    assertStepOrder(builtProgram?.steps ?? {})
     classes.push({ ...module, calls })
   }
   const descriptor = (network: string): Descriptor =>

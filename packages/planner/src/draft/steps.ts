@@ -22,6 +22,7 @@ import { isReverted } from '../roll-out/roll-out.js'
 import { badInput, otherSteps, type BuiltClass, type Knowledge, type RepairOptions } from './inputs.js'
 import { builtOn, parentsOfPlace, type PlaceOnPath } from './place-on-path.js'
 import type { Question } from './questions.js'
+import { assertStepOrder } from './step-order.js'
 
 /** What the steps of a release follow from, besides its files. */
 export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<RepairOptions, 'reads' | 'had'> {
@@ -34,9 +35,10 @@ export interface StepSources extends Pick<Knowledge, 'log' | 'status'>, Pick<Rep
 export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, sources: StepSources): Steps {
   const parents = parentsOfPlace(sources.place)
   const { log, status, place, reads = [], builtOn = parents } = sources
+  const earlier = lineage === undefined ? [] : log.map(each => stepsAt(log, lineage, each.version))
+  assertStepOrder(files, earlier)
   if (lineage === undefined) return { files, gone: [], accepted: [], had: {} }
   const at = (version: number): Steps => stepsAt(log, lineage, version)
-  const earlier = log.map(each => at(each.version))
   const { [otherSteps]: _, ...answers } = sources.had ?? {}
   const names = { had: recordedNamesOf(files, earlier, answers) }
   // Where channels meet, `--reads` says that the code lacks the changes of one of them.

@@ -32,6 +32,12 @@ describe('a release', () => {
     return draftSteps(stepFiles(...names), { since: 1, className: 'Shop' }, { log, status, place, ...options })
   }
 
+  it('keeps published steps that are misordered, but cannot add another one', () => {
+    const names = ['V1__a', 'V1.1__b']
+    expect(draft([withSteps(...names)], [...names, 'V2__c'], {}).files).toHaveProperty('V2__c')
+    expect(() => draft([withSteps(...names)], [...names, 'V1.2__c'], {})).toThrow('rename V1.2__c, so')
+  })
+
   const one = [withSteps('1-a')]
   const repair = { bases: { stable: 1 } }
 

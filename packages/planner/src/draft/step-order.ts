@@ -1,0 +1,36 @@
+// Peers run steps in the order of their names, and that order can never change. Tools such as Flyway order by the leading number instead,
+// which can have several parts. The two orders differ for `V1__table` and `V1.1__column`.
+
+import { sortSteps, type Steps } from '@instar/core'
+import { badInput } from './inputs.js'
+
+/** Matches a prefix and a number, as in `V1.2`, `V1_2` or `2024-01-31`. The `2` in `001_2fa` begins a word, and is no part of the number. */
+const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
+
+/**
+ * Refuses a step that would run before one with a lower number. Two published steps may stay misordered, because data records their names.
+ *
+ * @param earlier the steps of all earlier versions
+ * @throws InstarError BadInput
+ */
+export function assertStepOrder(files: Steps['files'], earlier: readonly Steps[] = []): void {
+  const published = new Set(earlier.flatMap(each => Object.keys(each.files)))
+  const steps = sortSteps(Object.keys(files)).flatMap(name => {
+    const [, prefix, number] = numberPattern.exec(name.toLowerCase()) ?? []
+    return number === undefined ? [] : { name, prefix, parts: number.split(/\D/).map(BigInt) }
+  })
+  for (const [i, first] of steps.entries())
+    for (const second of steps.slice(i + 1)) {
+      if (first.prefix !== second.prefix || !isHigher(first.parts, second.parts)) continue
+      const added = [first.name, second.name].filter(name => !published.has(name))
+      if (added.length > 0)
+        throw badInput(
+          `The step ${first.name} would run before ${second.name}, because peers order steps by name: rename ${added.join(' or ')}, so that both numbers have the same form, as in V1 and V2, or V1.0 and V1.1.`
+        )
+    }
+}
+
+function isHigher(one: readonly bigint[], other: readonly bigint[]): boolean {
+  const differences = one.map((part, i) => part - (other[i] ?? 0n))
+  return (differences.find(each => each !== 0n) ?? 0n) > 0n
+}
