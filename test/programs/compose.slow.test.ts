@@ -26,6 +26,7 @@ services:
     command: httpd -f -p 81 -h /www
     healthcheck: { test: pidof httpd }
     environment: { GREETING: back }
+    env_file: back.env
 ${more}`
 
 test("a compose file runs with the operator's values, its defaults and its published files", options, async () => {
@@ -35,19 +36,22 @@ test("a compose file runs with the operator's values, its defaults and its publi
   const write = (name: string, text: string) => writeFileSync(author.path(name), text, { mode: 0o644 })
   write('.env', 'WORD=author\nNAME=author\nPASSED=author')
   for (const name of ['motd', 'app.ini']) write(name, 'one\n')
+  write('back.env', '')
   write('compose.yaml', compose())
   expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd,')
   const peer = author.network.addPeer('first')
   await startAsOrdinaryUser(peer, { words: ['--http', '0'] })
-  await peer.control.changeConfig({ set: { NAME: 'operator' } })
+  write('back.env', 'NAME=operator\nGREETING=machine\nMORE=more')
+  expect(await author.succeed('service config --file back.env')).toMatch(/Stored NAME, MORE\..*Skipped GREETING,/s)
+  write('back.env', '')
   await peer.until('serves', ({ served }) => served !== undefined)
   const sh = async (body: string) =>
     (await fetch(new URL('/cgi-bin/sh', peer.httpUrl), { method: 'POST', body })).text()
-  const look = () => sh('echo $GREETING ${PASSED-unset} $(cat /data/*)')
+  const look = () => sh('echo $GREETING $MORE ${PASSED-unset} $(cat /data/*)')
 
   await sh('echo note > /data/note; echo changed > /data/motd')
   expect(await look()).toBe('hello operator unset one note\n')
-  expect(await sh("wget -qO- --post-data='echo $GREETING $NAME' behind:81/cgi-bin/sh")).toBe('back\n')
+  expect(await sh("wget -qO- --post-data='echo $GREETING $NAME $MORE' behind:81/cgi-bin/sh")).toBe('back more\n')
   await peer.control.changeConfig({ set: { WORD: 'hi', PASSED: 'yes' } })
   await expect.poll(look, patience).toBe('hi operator! yes one note\n')
 

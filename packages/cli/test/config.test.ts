@@ -23,7 +23,8 @@ it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
   await config('--remove', 'USER', '--dry-run')
   expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
     KEY: 'one\ntwo',
-    USER: 'ada'
+    USER: 'ada',
+    'env._file.USER': join(directory, 'env')
   })
   expect((await config()).out).toBe('KEY\nUSER\n')
 })
@@ -31,11 +32,24 @@ it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
 it('imports comments, empty values and values of several lines', async () => {
   await writeFile(join(directory, 'env'), '  # X=1\r\n\r\nexport A = "a#\nb" # note\nB=\nD=$a"b\\c\nC=c=d # note')
   await config('--file', 'env')
-  expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
+  expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toMatchObject({
     A: 'a#\nb',
     B: '',
     C: 'c=d',
     D: '$a"b\\c'
+  })
+  expect((await config()).out).toBe('A\nB\nC\nD\n')
+})
+
+it('keeps a value of --set as an override, whether a file has that name before or afterwards', async () => {
+  await writeFile(join(directory, 'key'), 'own')
+  await writeFile(join(directory, 'env'), 'BEFORE=file\nAFTER=file')
+  await config('--set', 'BEFORE', '--file', 'key')
+  await config('--file', 'env')
+  await config('--set', 'AFTER', '--file', 'key')
+  expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
+    BEFORE: 'file',
+    AFTER: 'own'
   })
 })
 

@@ -459,5 +459,13 @@ export {
   stepWords,
   type Steps
 } from './descriptor/steps.js'
+export {
+  envFilesVariable,
+  getsImportedValue,
+  importRecordPrefix,
+  isComposeProgram,
+  listsEnvFiles,
+  type WithEnvFiles
+} from './descriptor/env-files.js'
 export { planSteps, stepsAt, type StepPlan } from './version-log/steps.js'
 export { extraStepsOf, stepPlanOf, stepRecordOf } from './state/step-record.js'

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
-import { basename, dirname, posix, resolve } from 'node:path'
+import { basename, dirname, posix, relative, resolve } from 'node:path'
+import { envFilesVariable } from '@instar/core'
 import * as z from 'zod'
 import { findCompose, type ComposeService, type MergedFile } from './compose-tool.js'
 import { mapTexts, Variables } from './compose-variables.js'
@@ -87,6 +88,7 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     for (const { name: key, isRequired } of files.flatMap(namesInEnvFile).sort((a, b) => (a.name < b.name ? -1 : 1)))
       if (!(key in environment)) env[key] = variables.passed(key, isRequired)
     Object.assign(env, environment)
+    if (files.length > 0) env[envFilesVariable] = files.map(each => toPublicPath(dirname(file), each.path)).join(':')
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
     const secrets = secretsOf(finish(fields['secrets'] ?? []), variables)
     services.push({ ...service, name, env, volumes, secrets, aliases: aliasesOf(name, fields['networks'], expanded) })
@@ -127,6 +129,12 @@ function secretsOf(entries: unknown, variables: Variables): Record<string, strin
     secrets[posix.resolve('/run/secrets', target)] = name
   }
   return secrets
+}
+
+/** A path outside the project may name the author's user, so a release gets only the file's name. */
+function toPublicPath(project: string, path: string): string {
+  const inside = relative(project, resolve(project, path))
+  return inside.startsWith('../') ? basename(path) : inside
 }
 
 /** Docker Compose reads such a file by itself. But it often holds the settings of the author's own machine. */

@@ -1,6 +1,7 @@
 import { dirname, resolve } from 'node:path'
 import {
   defined,
+  envFilesVariable,
   foldersOf,
   getsDataFolder,
   InstarError,
@@ -96,6 +97,7 @@ async function build(
     ...(first as BuiltService['process']),
     ...defined(chosen),
     name: main,
+    env: { [envFilesVariable]: '', ...first?.env },
     config: [...required, ...optional],
     endpoints: markOptionalPorts(endpoints, processes),
     ...(optional.length > 0 && { optionalConfig: [...optional] }),

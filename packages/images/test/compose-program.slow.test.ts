@@ -129,6 +129,7 @@ describe('a compose file', needs('docker-compose'), () => {
         one: { env: { A: '{NESTED}', BARE: '{BARE}', HOME: '{HOME}', FROM_OTHER_FILE: '{FROM_OTHER_FILE}' } }
       }
     })
+    expect(built.program.processes?.['one']?.env).toHaveProperty('INSTAR_ENV_FILES', 'sub/own.env')
     expect(built.program.config).toEqual(expect.arrayContaining(['PLAIN', 'NEEDED', 'WORD', 'NESTED', 'FROM_FILE']))
   })
 

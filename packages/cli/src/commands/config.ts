@@ -7,6 +7,8 @@ import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
 import { readText, valuesInFile } from '../options/env-file.js'
 import { addDryRunOption, type PeerOptions } from '../options/global.js'
+import { describeSkipped } from '../settings/imports.js'
+import { prepareImport } from '../settings/peer-settings.js'
 
 interface Options extends PeerOptions, ConfirmOptions {
   readonly set?: string
@@ -29,7 +31,10 @@ export function addServiceConfig(service: Command): void {
       'set this value from a hidden prompt, standard input or --file, without a final line break',
       onlyOnce
     )
-    .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
+    .option(
+      '--file <path>',
+      'without --set: set the values of this .env file together, for a compose file only those that it uses; - is standard input'
+    )
     .addOption(new Option('--remove <names...>', 'remove these values').conflicts(['set', 'file']))
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
     .allowExcessArguments()
@@ -49,6 +54,10 @@ export function addServiceConfig(service: Command): void {
       )
     const wanted = await changeOf(options, io)
     if (wanted !== undefined) return change(io, options, wanted)
+    if (options.file !== undefined) {
+      const planned = await prepareImport(io, options, await valuesInFile(io, options.file), options.file)
+      return change(io, options, planned.change, planned.skipped)
+    }
     const report = await requestConfig(io, options)
     io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
   })
@@ -76,16 +85,21 @@ async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<C
       `The value for ${name} is empty: to remove it, use instar service config --remove ${name}.`
     )
   }
-  return file === undefined ? undefined : { set: await valuesInFile(io, file) }
+  return undefined
 }
 
-async function change(io: Io, options: Options, wanted: ConfigChange): Promise<void> {
+async function change(io: Io, options: Options, wanted: ConfigChange, skipped: readonly string[] = []): Promise<void> {
   const report = await changeConfig(io, options, wanted)
   const names = (wanted.unset ?? Object.keys(wanted.set ?? {})).join(', ')
-  io.result(report, () => {
+  const describeChange = (): string => {
+    if (names === '') return 'Nothing was changed.'
     if (options.dryRun === true) return `Dry run: ${names} would be changed.`
     return `${wanted.unset === undefined ? 'Stored' : 'Removed'} ${names}. ${effectOf(report)}`
-  })
+  }
+  io.result({ ...report, ...(skipped.length > 0 && { skipped }) }, () => [
+    describeChange(),
+    describeSkipped(skipped, report.names)
+  ])
 }
 
 function effectOf({ pending, unread }: ConfigReport): string {

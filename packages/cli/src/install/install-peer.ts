@@ -8,7 +8,7 @@ import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises
 import { EOL } from 'node:os'
 import { dirname } from 'node:path'
 import { InstarError, unlessCode } from '@instar/core'
-import { dataPaths } from '@instar/node/control'
+import { dataPaths, type ConfigChange } from '@instar/node/control'
 import { isShifted, shiftOwners, snapshotsName } from '@instar/program'
 import { missingPackages } from '@instar/sandbox'
 import { withPeer } from '../control/connect.js'
@@ -26,6 +26,8 @@ import {
   type StartOptions
 } from '../options/installed-peer.js'
 import { adoptedInPlace, maybeAdopt, type AdoptOptions } from '../options/program.js'
+import { describeSkipped } from '../settings/imports.js'
+import { prepareImport } from '../settings/peer-settings.js'
 import { awaitService } from './await-service.js'
 import { assertMayInstall, findInstallation, findUser, prepareCopy, runTool, serverFolder } from './machine.js'
 import { unitLines } from './unit.js'
@@ -72,7 +74,12 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   const { options } = init
   const data = dataPaths(init.peer.dataDirectory).root
   assertInstallable(data, options)
-  const { steps, unit, start } = await plan(init, data, io)
+  const { file, timeout } = options
+  const values = file === undefined ? undefined : await valuesInFile(io, file)
+  const selectValues = async () => values && prepareImport(io, { data, timeout }, values, file ?? '-')
+  const imported = await selectValues()
+  const { steps, unit, start } = await plan(init, data, imported?.change, io)
+  for (const line of describeSkipped(imported?.skipped ?? [])) io.line(line)
   if (options.dryRun === true) {
     const [texts, lines] = [steps.map(each => each.text), await unit()]
     io.result({ dryRun: true, data, steps: texts, unit: lines }, () => [
@@ -87,10 +94,13 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   }
   const missing = missingPackages().join(' ')
   if (missing !== '') io.line(`Note: to run images, this machine also needs \`sudo apt install ${missing}\`.`)
-  await awaitService({ data, timeout: options.timeout }, io, async () => {
+  await awaitService({ data, timeout }, io, async () => {
     await runTool('systemctl', 'stop', unitName)
     await start({ dataDirectory: data, allowPrograms: true })
   })
+  // A peer that joins knows its release only now.
+  if (imported?.skipped.length === 0)
+    for (const line of describeSkipped((await selectValues())?.skipped ?? [])) io.line(line)
 }
 
 /** Creates the user and an empty directory for a peer, so that a backup can be restored with the rights of that user. */
@@ -103,14 +113,18 @@ export async function prepareDirectory(directory: string, options: InstallOption
 }
 
 /** Checks all input, and changes nothing. */
-async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data: string, io: Io) {
+async function plan(
+  { peer, keyWords, options, isFirstPeer }: InstallInit,
+  data: string,
+  change: ConfigChange | undefined,
+  io: Io
+) {
   const node = await import('@instar/node')
   const asOwner = <T>(work: () => Promise<T>): Promise<T> => asOwnerOf(data, work)
-  const set = options.file === undefined ? undefined : await valuesInFile(io, options.file)
   await asOwner(async () => {
     // A delivered release may have written settings that only it knows.
     if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
-    if (set !== undefined) await node.configBeforeStart(data, { set, dryRun: true })
+    if (change !== undefined) await node.configBeforeStart(data, { ...change, dryRun: true })
   })
   const { command, copyFrom } = findInstallation()
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
@@ -153,8 +167,9 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   add(adopts && !isNew, "keep the peer's data, and adopt nothing", () => Promise.resolve())
   const given = [...(owner === undefined ? [data] : []), ...adopted]
   add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => giveFolders(given, data, user))
-  add(set !== undefined, `store the values ${Object.keys(set ?? {}).join(', ')}`, () =>
-    asOwner(() => node.configBeforeStart(data, { set }))
+  const names = Object.keys(change?.set ?? {})
+  add(names.length > 0, `store the values ${names.join(', ')}`, () =>
+    asOwner(() => node.configBeforeStart(data, change))
   )
   const [script = ''] = command
   const hasLink = lstatSync(link, { throwIfNoEntry: false }) !== undefined

@@ -1,7 +1,8 @@
 // The commands for a program's settings store ordinary configuration values. So they need no routes of their own, and also work with a
 // peer of Instar 0.4.0. This file has their I/O, and the rest of the folder is pure.
 
-import { noClass, unlessCode } from '@instar/core'
+import { resolve } from 'node:path'
+import { InstarError, isLaterRelease, noClass, unlessCode } from '@instar/core'
 import type { PeerPosition, ProgramSettings } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import type { Command } from '../command.js'
@@ -11,8 +12,9 @@ import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
 import { addDryRunOption, dataDirectoryOf, type PeerOptions } from '../options/global.js'
-import { asPeerUser } from '../options/installed-peer.js'
+import { asOwnerOf, asPeerUser } from '../options/installed-peer.js'
 import { readTrustState, toReadTrust } from '../trust/read-trust.js'
+import { planImport, type PlannedImport } from './imports.js'
 import { selectReleases, type KnownReleases, type ProgramRelease } from './releases.js'
 
 /** The options of a command that changes a setting. */
@@ -36,13 +38,24 @@ export async function loadSettings(io: Io, options: PeerOptions): Promise<Progra
 
 /** Lists the programs of a running or stopped peer. */
 export async function loadReleases(io: Io, options: PeerOptions): Promise<ProgramRelease[]> {
-  let found = await withPeer(options, io, requestReleases).catch(unlessCode('PeerNotRunning'))
-  if (found === undefined) {
-    const { loadStoredReleases } = await import('@instar/node')
-    const directory = dataDirectoryOf(options, io)
-    found = await asPeerUser(directory, () => loadStoredReleases(directory))
-  }
-  return found === undefined ? [] : selectReleases((await toReadTrust(found.trusted, io.now())).log, found.position)
+  return (await loadService(io, options)).releases ?? []
+}
+
+/** Plans the import of a .env file at a peer that runs, is stopped, or does not exist yet. Standard input counts as `.env`. */
+export async function prepareImport(
+  io: Io,
+  options: PeerOptions,
+  values: Readonly<Record<string, string>>,
+  file: string
+): Promise<PlannedImport> {
+  const { releases, instar = '' } = await loadService(io, options).catch((thrown: unknown): KnownService => {
+    // The peer can select the values itself. If it is out of reach, the change reports that.
+    if (thrown instanceof InstarError) return {}
+    throw thrown
+  })
+  const { change, skipped } = planImport(releases, values, resolve(io.cwd, file === '-' ? '.env' : file))
+  // An older peer would refuse the field `envFile`.
+  return { change: isLaterRelease('0.5.0', instar) ? { set: change.set } : change, skipped }
 }
 
 /** Like {@link loadReleases}, but reads nothing with `--in-advance`. */
@@ -63,9 +76,29 @@ export async function applySetting(
   )
 }
 
+interface KnownService {
+  /** Undefined if the peer has no version yet. */
+  readonly releases?: ProgramRelease[] | undefined
+  /** The release of Instar, if the peer runs. */
+  readonly instar?: string | undefined
+}
+
+async function loadService(io: Io, options: PeerOptions): Promise<KnownService> {
+  const live = await withPeer(options, io, requestReleases).catch(unlessCode('PeerNotRunning'))
+  const found = live ?? (await loadStoppedReleases(dataDirectoryOf(options, io)))
+  if (found === undefined) return {}
+  const { log } = await toReadTrust(found.trusted, io.now())
+  return { releases: log.length === 0 ? undefined : selectReleases(log, found.position), instar: live?.instar }
+}
+
+async function loadStoppedReleases(directory: string) {
+  const { loadStoredReleases } = await import('@instar/node')
+  return asOwnerOf(directory, () => loadStoredReleases(directory))
+}
+
 async function requestReleases(client: ControlClient) {
-  const { joined, class: className, channel, running, floor } = await client.status()
+  const { joined, class: className, channel, running, floor, instar } = await client.status()
   const position: PeerPosition =
     joined || className === noClass ? { className, channel, running: running.version, floor } : { channel }
-  return { trusted: await readTrustState(client), position }
+  return { trusted: await readTrustState(client), position, instar }
 }

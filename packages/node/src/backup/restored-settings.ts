@@ -4,7 +4,7 @@
 import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { carriedStops, closing, maybeParseJson, unlessMissing } from '@instar/core'
+import { carriedStops, closing, importRecordPrefix, maybeParseJson, unlessMissing } from '@instar/core'
 import { replaceFile, type DataPaths } from '@instar/disk'
 import { toRecord } from '../engine/engine.js'
 import { readStoredStops } from '../engine/stored-stops.js'
@@ -35,7 +35,7 @@ export async function mergeSettings(
       ? !volumes.some(each => name === `folder.${each.volume}`)
       : /^(endpoint|port|grant|mount|kept)\./.test(name)
   const { true: staying = [], false: returning = [] } = Object.groupBy(
-    differences(values, old),
+    new Set(differences(values, old).map(name => name.replace(importRecordPrefix, ''))),
     name => `${stays(name)}`
   )
   const merged = { ...old, ...Object.fromEntries(staying.map(name => [name, values[name]])) }

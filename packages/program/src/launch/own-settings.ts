@@ -2,10 +2,21 @@
 //
 //   NAME, env.<process>.NAME                              a variable for all processes, or for one
 //   mount.<name>, mount.<process>.<name>=/from:/to[:rw]   a further file or folder
+//   env._file.NAME=/path/.env                             the file from which NAME was imported
 
 import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { InstarError, processesOf, type ProcessPlan, type Program, type ProgramPlan } from '@instar/core'
+import {
+  getsImportedValue,
+  importRecordPrefix,
+  InstarError,
+  isComposeProgram,
+  processesOf,
+  type ProcessPlan,
+  type Program,
+  type ProgramPlan,
+  type WithEnvFiles
+} from '@instar/core'
 import { isInside, realPathOf } from '@instar/disk'
 import { allPathsOf, resolveInRoot, type Launcher } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -20,7 +31,7 @@ export interface OwnMount {
 }
 
 interface Reader {
-  readonly program: Pick<Program, 'config'>
+  readonly program: Pick<Program, 'config'> & WithEnvFiles
   readonly process: Pick<ProcessPlan, 'name' | 'env'>
   readonly values: ConfigValues
   /** Lists the names that any version declares. */
@@ -35,7 +46,12 @@ export function processNamedBy(name: string): string | undefined {
 /** Returns the operator's variables for a process. A value that the authors declare goes only where they use it, also in other versions. */
 export function ownVariablesOf({ program, process, values, declaredNames }: Reader): Record<string, string> {
   const declared = [...program.config, ...(declaredNames?.() ?? []).filter(name => process.env?.[name] === undefined)]
-  const forAll = Object.entries(values).filter(([name]) => !name.includes('.') && !declared.includes(name))
+  const isPassed = (name: string): boolean => {
+    const file = values[importRecordPrefix + name]
+    if (file === undefined || !isComposeProgram(program)) return !declared.includes(name)
+    return !program.config.includes(name) && getsImportedValue(program, process, name, file)
+  }
+  const forAll = Object.entries(values).filter(([name]) => !name.includes('.') && isPassed(name))
   const forOne = Object.entries(values).filter(
     ([name]) => name.startsWith('env.') && processNamedBy(name) === process.name
   )

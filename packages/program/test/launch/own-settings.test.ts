@@ -25,6 +25,28 @@ describe("an operator's variable", () => {
   })
 })
 
+describe('a value from a .env file', () => {
+  const listing = (files: string) => ({ env: { INSTAR_ENV_FILES: files } })
+
+  it.each<[string, Partial<ProgramPlan>, boolean]>([
+    ['reaches a service with that env_file', listing('db/.env'), true],
+    ['reaches no service without an env_file', listing(''), false],
+    [
+      'belongs to the env_file with the longest path',
+      { ...listing('.env'), processes: { db: { run: ['db'], ...listing('db/.env') } } },
+      false
+    ],
+    ['overrides no literal value', { env: { ...listing('.env').env, DIR: '/data' } }, false],
+    ['goes only where the authors use it, if they declare it', { ...listing('.env'), config: ['DIR'] }, false],
+    ['reaches each service of a release that lists no env_file', {}, true],
+    ['overrides a variable of a single image', { name: undefined, env: { DIR: '/data' } }, true]
+  ])('%s', (_, fields, isPassed) => {
+    const job = createJob('/peer', { name: 'web', image: { ...image, container: {} }, ...fields })
+    const values = { DIR: '/srv', 'env._file.DIR': '/shop/db/.env' }
+    expect(ownVariablesOf({ ...job, values, declaredNames: () => ['DIR'] })).toEqual(isPassed ? { DIR: '/srv' } : {})
+  })
+})
+
 describe("an operator's mount", () => {
   it.each([
     ['/srv/a/:/in/', false],

@@ -15,6 +15,13 @@ export const configValuesSchema = z.record(name, z.string().max(configCharacters
 export const configChangeSchema = z.strictObject({
   set: configValuesSchema.optional(),
   unset: z.array(name).optional(),
+  envFile: z
+    .string()
+    .max(4096)
+    .optional()
+    .describe(
+      'The absolute path of the .env file from which `set` comes. Its new values override no variable of a compose file.'
+    ),
   dryRun: z.boolean().optional().describe('Only check the change.')
 })
 

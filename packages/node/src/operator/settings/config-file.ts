@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { InstarError, toDatabaseBinding } from '@instar/core'
+import { importRecordPrefix, InstarError, toDatabaseBinding } from '@instar/core'
 import { onDisk, replaceFile, isThere } from '@instar/disk'
 import { choicesFor, endpointBoundBy } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -30,7 +30,7 @@ export class ConfigFile {
 
   /** The names of the values, sorted. */
   names(): string[] {
-    return Object.keys(this.#values).sort()
+    return listNames(this.#values)
   }
 
   /** Returns the addresses of the endpoints, each with the name of its value. */
@@ -39,7 +39,7 @@ export class ConfigFile {
   }
 
   /** Returns the values after a change, without storing them. @throws InstarError BadInput */
-  after({ set = {}, unset = [] }: ConfigChange): ConfigValues {
+  after({ set = {}, unset = [], envFile }: ConfigChange): ConfigValues {
     const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
     if (unknown !== undefined)
       throw new InstarError(
@@ -59,13 +59,15 @@ export class ConfigFile {
           'BadInput',
           `${name} must be own:<URL> if only this peer's program uses the database, or else shared:<URL>. An example is own:postgresql://user:password@host/name. Encode special characters in the password, such as %40 for @.`
         )
-    const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
-    if (entries.length > valuesMax)
+    const removed = unset.flatMap(name => [name, importRecordPrefix + name])
+    const entries = Object.entries(withValues(this.#values, set, envFile)).filter(([name]) => !removed.includes(name))
+    const values = Object.fromEntries(entries)
+    if (listNames(values).length > valuesMax)
       throw new InstarError(
         'BadInput',
         `A peer stores at most ${valuesMax} values: remove some with \`instar service config --remove\`.`
       )
-    return Object.fromEntries(entries)
+    return values
   }
 
   /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
@@ -74,6 +76,23 @@ export class ConfigFile {
     await onDisk(this.#path, () => replaceFile(this.#path, bytes, 0o600))
     this.#values = values
   }
+}
+
+function listNames(values: ConfigValues): string[] {
+  return Object.keys(values)
+    .filter(name => !name.startsWith(importRecordPrefix))
+    .sort()
+}
+
+/** Adds values, and records their file. A stored value without a record gets none, because the service may depend on its override. */
+function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
+  const values = new Map(Object.entries({ ...stored, ...set }))
+  for (const name of Object.keys(set).filter(each => !each.includes('.'))) {
+    const record = importRecordPrefix + name
+    if (envFile === undefined) values.delete(record)
+    else if (!Object.hasOwn(stored, name) || values.has(record)) values.set(record, envFile)
+  }
+  return Object.fromEntries(values)
 }
 
 /** @throws InstarError BadInput if a value for an endpoint is malformed */

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest'
+import { describeSkipped, planImport } from '../../src/settings/imports.js'
+import { container, releasesWith } from './programs.js'
+
+const values = { DATA_DIR: '/srv', PASSWORD: 'a', MORE: 'b', 'env.web.LOG': 'c' }
+const envFile = '/srv/shop/.env'
+const older = { ...container({}), config: ['PASSWORD'], env: { DATA_DIR: '/data' } }
+const compose = (files: string) => ({ ...older, env: { ...older.env, INSTAR_ENV_FILES: files } })
+
+test.each([
+  ['fills only the declared names without an env_file', [compose('')], ['DATA_DIR', 'MORE']],
+  ['fills its env_file, except for a literal value', [compose('web.env:.env')], ['DATA_DIR']],
+  ['fills no other env_file', [compose('web.env')], ['DATA_DIR', 'MORE']],
+  ['fills the names of a coming release', [older, { ...compose(''), config: ['MORE'] }], ['DATA_DIR']]
+])('a .env file %s', (_, programs, skipped) => {
+  const set = Object.fromEntries(Object.entries(values).filter(([name]) => !skipped.includes(name)))
+  expect(planImport(releasesWith(...programs), values, envFile)).toEqual({ change: { set, envFile }, skipped })
+})
+
+test.each([
+  ['a class', []],
+  ['a folder', [{}]],
+  ['a compose file that Instar 0.4.0 has built', [older]]
+])('%s gets all values of a file as overrides', (_, programs) => {
+  expect(planImport(releasesWith(...programs), values, envFile)).toEqual({ change: { set: values }, skipped: [] })
+})
+
+test('a peer without a release gets all values with their file', () => {
+  expect(planImport(undefined, values, envFile).change).toEqual({ set: values, envFile })
+})
+
+test('the list of skipped names says which of them have a stored value', () => {
+  expect(describeSkipped(['A', 'B'], ['B', 'C']).join()).toMatch(/^Skipped A, B, .*stay unchanged: B\.$/)
+})
