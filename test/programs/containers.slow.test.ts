@@ -10,10 +10,14 @@ import { at, authorOfStack, checked, options, patience, startStack, writeStack }
 test('each service has real users, process 1, a network, and the settings of its file', options, async () => {
   const web = {
     ...{ ports: ['80'], tmpfs: ['/cache:size=2m'], shm_size: '3m', extra_hosts: ['mail:192.0.2.7'], hostname: 'front' },
-    ...{ secrets: ['key'], volumes: ['named:/own', './bound:/srv'], healthcheck: { test: 'pidof httpd' } }
+    ...{
+      secrets: ['key'],
+      volumes: ['named:/own', './bound:/srv', './media:/media'],
+      healthcheck: { test: 'pidof httpd' }
+    }
   }
   const worker = {
-    volumes: ['shown:/srv:ro'],
+    volumes: ['shown:/srv:ro', './media/new/in:/in'],
     user: 'app',
     expose: [80],
     healthcheck: { test: '[ $$(id -u) = 1000 ] && [ $$HOME = /home/app ]' }
@@ -42,6 +46,13 @@ test('each service has real users, process 1, a network, and the settings of its
       at('worker', 'ls /srv; id -G; stat -c %u /own/seed; echo $REMOTE_ADDR; touch /www/x; cat /run/secrets/key')
     )
   ).toMatch(/^sample 1000 8 5 \S*172\.29\.254\.13\d\S* .*Permission denied.*No such file/)
+
+  expect(await line(`${at('worker', 'echo film > /in/a')}; cat /media/new/in/a`)).toBe('film')
+  // The link leads to a volume that the worker does not mount.
+  await sh(peer, 'mkdir /own/in; mv /media/new /media/old; ln -s ../../named/data /media/new')
+  const restart = author.run('restart worker')
+  await expect.poll(() => author.succeed('log worker'), patience).toContain('new is a link or a file')
+  await restart
 })
 
 test(

@@ -73,7 +73,9 @@ test('a renamed volume needs an answer, and the operator who approves sees the w
   )
   await author.succeed(`release compose.yaml ${quickly} --had uploads=none --schedule manual --no-wait`)
   await peer.until('asks', ({ versions }) => versions.at(-1)?.approval !== undefined)
-  expect(await author.succeed('peer approve 3')).toMatch(/WARNING .*no longer sees.*: files.\n.*start EMPTY.*: uploads/)
+  expect(await author.succeed('peer approve 3')).toMatch(
+    /WARNING .*no longer sees.*: files \(front:\/moved, worker:\/in\).\n.*start EMPTY.*: uploads/
+  )
   await peer.until('commits', ({ floor }) => floor === 3)
   await author.succeed(`revert --on current ${quickly} --schedule eager`)
   expect(await sh(peer, 'ls /moved')).toBe('a')

@@ -169,7 +169,14 @@ export {
 } from './descriptor/runtime.js'
 export { sourceVersionOf, sourceVersionsOf } from './descriptor/source-versions.js'
 export { getsDataFolder, obstacleToOverlap } from './descriptor/overlap.js'
-export { coverageWords, foldersOf, programWarnings, volumeChangesOf, withKept } from './descriptor/volumes.js'
+export {
+  coverageWords,
+  describeVolume,
+  foldersOf,
+  programWarnings,
+  volumeChangesOf,
+  withKept
+} from './descriptor/volumes.js'
 export { removedFeatureOf } from './descriptor/removed.js'
 export { traitsOf } from './traits.js'
 export { stateWords, upgradeWords, type UpgradeWords, updateWords } from './descriptor/upgrade-words.js'

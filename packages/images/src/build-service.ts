@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { ProgramFiles } from '@instar/bundler'
-import { InstarError, isSameJson, messageOf, type Container, type Program } from '@instar/core'
+import { defined, InstarError, isSameJson, messageOf, type Container, type Program } from '@instar/core'
 import { contentAt, copyOf, nodeAt, put, realNames, type Content, type Folder } from './file-tree.js'
 import { bundleTree } from './image-bundle.js'
 import { processSettingsOf, type Overrides, type ProcessSettings } from './image-process.js'
@@ -114,7 +114,7 @@ export class ServiceBuilder {
     for (const path of paths) {
       const isData = isFirst && (paths.length === 1 || path === '/data')
       const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : volumeName(`${name ?? ''}${path}`))
-      mounts[path] = { volume }
+      mounts[path] = { volume, ...defined({ subpath: earlier?.mounts?.[path]?.subpath }) }
     }
     // Without a compose file, the author could not bring the data back.
     for (const [path, { volume }] of Object.entries((name === undefined && earlier?.mounts) || {})) {

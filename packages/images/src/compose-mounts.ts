@@ -4,9 +4,11 @@
 import { copyFileSync, existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, join, posix, relative, resolve } from 'node:path'
 import { isEnvironmentFile, readProgramFiles } from '@instar/bundler'
+import { invariant } from '@instar/core'
 import { isInside, realPathOf } from '@instar/disk'
 import { volumeName, type Mounts, type Service } from './build-service.js'
 import type { ComposeFile, ComposeMount, ReadService } from './compose-file.js'
+import { chooseVolumeRoots, isInTree } from './compose-trees.js'
 import { createFolder, makeFolder, put, type Content, type Folder } from './file-tree.js'
 import type { Workplace } from './workplace.js'
 
@@ -17,8 +19,8 @@ interface MountsInit {
   readonly privateFolders: readonly string[]
   readonly workplace: Workplace
   readonly earlierVolumes: readonly string[]
-  /** Returns the volume that a service had at a path in the last release. */
-  readonly earlierVolume: (service: string, path: string) => string | undefined
+  /** Returns the mount that a service had at a path in the last release. */
+  readonly earlierMount: (service: string, path: string) => Mounts[string] | undefined
 }
 
 /** Peers set the time zone with `TZ`, and have the image's own files at these paths. */
@@ -34,6 +36,9 @@ export class ProjectMounts {
   readonly #init: MountsInit
   readonly #project: string
   readonly #writable: readonly string[]
+  /** The sources of all mounts that are paths. */
+  readonly #sources: readonly string[]
+  readonly #roots: ReturnType<typeof chooseVolumeRoots>
   /** The name of the volume for each source. */
   readonly #volumes = new Map<string, string>()
   readonly #lists = {
@@ -47,12 +52,32 @@ export class ProjectMounts {
     this.#project = realpathSync(init.project)
     const mounts = init.compose.services.flatMap(each => each.volumes).filter(each => each.read_only !== true)
     this.#writable = mounts.flatMap(each => this.#pathOf(each) ?? []).filter(path => !isFile(path))
+    this.#sources = init.compose.services.flatMap(each => each.volumes).flatMap(each => this.#pathOf(each) ?? [])
+    const folders = init.compose.services.flatMap(({ name: service, volumes }) =>
+      volumes.flatMap(mount => {
+        const [path, target] = [this.#pathOf(mount), toTarget(mount)]
+        if (path === undefined || this.#isClockFile(path, target) || this.#isPublished(service, mount, path)) return []
+        return { path, service, target, earlier: init.earlierMount(service, target) }
+      })
+    )
+    this.#roots = chooseVolumeRoots(this.#project, folders, init.earlierVolumes)
   }
 
   /** The notes for the plan. */
   get hints(): string[] {
     const { published, written, ignored } = this.#lists
+    const folders = this.#roots
+      .filter(([root]) => isInside(this.#project, root))
+      .map(([root, volume]) => `${volume} (./${relative(this.#project, root)})`)
+      .sort()
+    const separate = this.#roots.flatMap(([inner, volume]) =>
+      this.#roots
+        .filter(([outer]) => outer !== inner && isInTree(this.#project, outer, inner))
+        .map(([, other]) => `${volume} is not in ${other}`)
+    )
     const lines = [
+      [new Set(folders), 'These volumes stand for folders of the project'],
+      [new Set(separate), 'Unlike under Docker, these volumes stay SEPARATE, because peers move no existing files'],
       [published, 'These files of the project are PUBLISHED'],
       [written, 'Writes to these files do NOT survive a new image or file. If they hold data, mount their folder'],
       [ignored, 'These mounts change nothing at peers']
@@ -68,24 +93,26 @@ export class ProjectMounts {
     const isInVolume = (target: string) => volumes.some(each => target.startsWith(posix.join(each.target, '/')))
     for (const mount of volumes) {
       const { type, source, read_only: isReadOnly = false } = mount
-      const [path, target] = [this.#pathOf(mount), posix.normalize(mount.target).replace(/(?<=.)\/$/, '')]
-      const refuse = (why: string): Error =>
-        new Error(`peers cannot mount ${source ?? target} in ${name}, because ${why}`)
+      const [path, target] = [this.#pathOf(mount), toTarget(mount)]
+      const refuse = (why: string): Error => toRefusal(name, mount, why)
       if (!target.startsWith('/') || target === '/') throw refuse('its target is not a folder of the image; correct it')
-      if (!['bind', 'volume', 'tmpfs'].includes(type) || mount.volume?.subpath !== undefined)
-        throw refuse('they know only whole volumes and files of the project; use one of these')
+      if (!['bind', 'volume', 'tmpfs'].includes(type))
+        throw refuse('they know only volumes and files of the project; use one of these')
       if (type === 'tmpfs') continue
-      if (path !== undefined && clockFiles.test(target) && !isInside(this.#project, path))
-        this.#lists.ignored.add(target)
-      else if (path !== undefined && this.#isPublished(mount, path, refuse)) {
+      if (path !== undefined && this.#isClockFile(path, target)) this.#lists.ignored.add(target)
+      else if (path !== undefined && this.#isPublished(name, mount, path)) {
         files.set(target, await this.#publish(path, target, refuse))
         if (isReadOnly || isInVolume(target)) mounts[target] = { readOnly: true }
         else this.#lists.written.add(relative(this.#project, path))
       } else {
-        const volume = this.#volumeFor(name, target, path, source)
-        if (path !== undefined || mount.volume?.nocopy === true) bound.push(target)
-        if (path !== undefined && !this.#writable.includes(path) && volume !== 'data') this.kept.add(volume)
-        mounts[target] = { volume, ...(isReadOnly && { readOnly: true }) }
+        const place = path === undefined ? this.#placeVolume(name, target, source) : this.#placeFolder(path)
+        const subpath = posix.join(place.subpath ?? '', mount.volume?.subpath ?? '', '.')
+        if (path !== undefined || subpath !== '.' || mount.volume?.nocopy === true) bound.push(target)
+        mounts[target] = {
+          volume: place.volume,
+          ...(subpath !== '.' && { subpath }),
+          ...(isReadOnly && { readOnly: true })
+        }
       }
     }
     return { mounts, files, bound }
@@ -98,33 +125,46 @@ export class ProjectMounts {
     return realPathOf(source.startsWith('~') ? `/${source}` : resolve(this.#project, source))
   }
 
-  #isPublished(
-    { source = '', target, read_only }: ComposeMount,
-    path: string,
-    refuse: (why: string) => Error
-  ): boolean {
+  #isClockFile(path: string, target: string): boolean {
+    return clockFiles.test(target) && !isInside(this.#project, path)
+  }
+
+  #isPublished(service: string, mount: ComposeMount, path: string): boolean {
+    const { source = '', target, read_only } = mount
+    const refuse = (why: string): Error => toRefusal(service, mount, why)
     const isOwn = isInside(this.#project, path)
     if (!isOwn && [source, path].some(each => ofMachine.test(each)))
       throw refuse('a program gets no part of their machine; remove the mount')
     if (isFile(path) && isOwn) return true
     if (isFile(path) || (!existsSync(path) && /[^/]\.[a-z]{2,5}$/.test(target)))
       throw refuse('it is no file of the project; put the file beside the compose file')
-    if (!isOwn || read_only !== true || this.#writable.includes(path)) return false
-    const data = this.#writable.find(each => isInside(each, path) || isInside(path, each))
+    if (!isOwn || read_only !== true) return false
+    const trees = this.#sources.filter(each => isInTree(this.#project, each, path))
+    if (trees.some(tree => this.#writable.some(each => isInside(tree, each)))) return false
+    const data = this.#writable.find(each => isInside(each, path))
     if (data !== undefined) throw refuse(`it would publish data from ${data}; use separate folders`)
     return existsSync(path) && readdirSync(path).length > 0
   }
 
-  #volumeFor(service: string, target: string, path: string | undefined, source: string | undefined): string {
-    const key = path ?? source ?? `${service}:${target}`
-    const isOwn = path !== undefined && path !== this.#project && isInside(this.#project, path)
-    const label = isOwn ? relative(this.#project, path) : path === undefined ? this.#labelOf(source) : undefined
-    // A path outside the project differs between machines, and may name its user. So it is no part of the volume's name.
-    const name =
-      this.#volumes.get(key) ??
-      (label === undefined
-        ? (this.#init.earlierVolume(service, target) ?? volumeName(`${service}${target}`))
-        : volumeName(label))
+  #placeFolder(path: string): Mounts[string] {
+    const findRoot = (folder: string) => this.#roots.find(([root]) => isInTree(this.#project, root, folder))
+    const found = findRoot(path)
+    invariant(found !== undefined, 'each bound folder lies in a volume')
+    const [root, volume] = found
+    if (volume !== 'data' && !this.#writable.some(each => findRoot(each) === found)) this.kept.add(volume)
+    return { volume: this.#claimName(root, volume), subpath: relative(root, path) }
+  }
+
+  /** A volume without a name continues the one that its target had. */
+  #placeVolume(service: string, target: string, source: string | undefined): Mounts[string] {
+    const [key, label] = [source ?? `${service}:${target}`, this.#labelOf(source)]
+    if (label !== undefined) return { volume: this.#claimName(key, volumeName(label)) }
+    const earlier = this.#init.earlierMount(service, target)
+    if (earlier?.subpath !== undefined) return earlier
+    return { volume: this.#claimName(key, earlier?.volume ?? volumeName(service + target)) }
+  }
+
+  #claimName(key: string, name: string): string {
     const other = [...this.#volumes].find(([each, taken]) => taken === name && each !== key)
     if (other !== undefined)
       throw new Error(`${other[0]} and ${key} would both be the volume ${name}; rename one of them`)
@@ -173,6 +213,14 @@ export class ProjectMounts {
       })
     return folder
   }
+}
+
+function toTarget({ target }: ComposeMount): string {
+  return posix.normalize(target).replace(/(?<=.)\/$/, '')
+}
+
+function toRefusal(service: string, { source, target }: ComposeMount, why: string): Error {
+  return new Error(`peers cannot mount ${source ?? target} in ${service}, because ${why}`)
 }
 
 /** Projects with a compose file also keep values in files such as `db.env`. */

@@ -61,9 +61,9 @@ async function build(
   const before = new Map(
     (earlier ? processesOf(earlier) : []).map(each => [each.isMain ? (earlier?.name ?? main) : each.name, each.image])
   )
-  const earlierVolume = (name: string, path: string) => before.get(name)?.mounts?.[path]?.volume
+  const earlierMount = (name: string, path: string) => before.get(name)?.mounts?.[path]
   const earlierVolumes = earlier ? [...foldersOf(earlier), ...(getsDataFolder(earlier) ? ['data'] : [])] : []
-  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierVolume, earlierVolumes })
+  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierMount, earlierVolumes })
   // All mounts are checked before the first download.
   const mounted = []
   for (const service of services)

@@ -1,5 +1,13 @@
 import type { ProgramFiles } from '@instar/bundler'
-import { defined, mainEndpoint, processesOf, programWarnings, type Program } from '@instar/core'
+import {
+  defined,
+  describeVolume,
+  mainEndpoint,
+  processesOf,
+  programWarnings,
+  volumeChangesOf,
+  type Program
+} from '@instar/core'
 import { ServiceBuilder } from './build-service.js'
 import { endpointsFor, kindOf, mainPortOf, type Port } from './image-ports.js'
 import type { Workplace } from './workplace.js'
@@ -74,6 +82,9 @@ export function completed(program: Program, builder: ServiceBuilder, earlier: Pr
       .sort()
       .join()
   const hints = [...builder.hints, ...programWarnings(earlier, program)]
+  const { empty } = volumeChangesOf(earlier, program)
+  const lasting = [...new Set(names)].filter(name => !empty.includes(name)).map(name => describeVolume(program, name))
+  if (lasting.length > 0) hints.push(`These volumes keep their data: ${lasting.join(', ')}.`)
   if (digestsOf(program) === digestsOf(earlier))
     hints.unshift(
       `${processes.length === 1 ? 'The image has the SAME digest' : 'All images have the SAME digests'} as in the last release. If you expected a new image, check its tag, or pull it again.`

@@ -219,7 +219,7 @@ describe('a compose file', needs('docker-compose'), () => {
     ['volumes: ["./alias:/app/settings:ro"]', 'it would publish your values'],
     ['env_file: conf/values, volumes: ["./conf:/conf:ro"]', 'it would publish your values'],
     ['volumes: [".:/app:ro"]', 'keep keys and data outside it'],
-    ['volumes: ["./conf:/conf:ro", "./conf/data:/data"]', 'it would publish data'],
+    ['volumes: ["./conf:/conf:ro", "..:/data"]', 'it would publish data'],
     ['volumes: ["/etc/passwd:/etc/passwd:ro"]', 'it is no file of the project'],
     ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', 'a program gets no part of their machine'],
     ['privileged: true', 'services.web.privileged (ask for'],
@@ -299,6 +299,18 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(program).toMatchObject({ name: 'web', endpoints: { port: { port: 8080 }, port_80: { process: 'admin' } } })
     for (const text of ['processes are gone: old', 'callers will fail: port_9000', 'stays at the peers: files'])
       expect(notes).toContain(text)
+  })
+
+  it('mounts a subpath of a named volume, but none that leaves the volume', async () => {
+    const build = await createProject()
+    const mounting = (subpath: string) =>
+      `${web(`volumes: [{ type: volume, source: m, target: /a, volume: { subpath: ${subpath} } }]`)}\nvolumes: { m: }`
+    const { program } = await build(mounting('./x/y/'))
+    expect(program.image?.mounts).toEqual({ '/a': { volume: 'm', subpath: 'x/y' } })
+    for (const subpath of ['..', 'x/../..', '/x', 'x//y', '.'])
+      expect(
+        flawOfProgram({ ...program, image: { ...program.image, mounts: { '/a': { volume: 'm', subpath } } } })
+      ).toContain('must be a folder inside the volume')
   })
 
   it('lets a port choose the name and the kind of its endpoint', async () => {

@@ -6,6 +6,7 @@ import { isInside, type DataPaths } from '@instar/disk'
 import { systemPath } from './executables.js'
 import { runtimeFolder, toProcess, toRuntimeFiles } from './images/container-spec.js'
 import { rootPath, type ImageRoot } from './images/image-root.js'
+import { pinSubpaths } from './images/subpaths.js'
 import type { Machine } from './machine.js'
 import { networkFiles } from './namespaces.js'
 import { oneUserFilter, toImageOptions } from './one-user/faked-root.js'
@@ -99,10 +100,10 @@ function enterImage(command: ServiceCommand, sandbox: Sandbox, machine: Machine,
     const writable = [...view.write, ...overlaysOf(command.reach)].map(placeOf)
     const limit = (each: ImageRoot['mounts'][number]) =>
       writable.includes(each.from) ? each : { ...each, isReadOnly: true }
-    const root = { ...image, mounts: [...paths, ...image.mounts].map(limit) }
+    const { image: root, prefix } = pinSubpaths({ ...image, mounts: [...paths, ...image.mounts].map(limit) })
     const texts = toRuntimeFiles(command, root, container, container.network !== 'machine')
     return {
-      words: [...crun(machine), 'run', '--bundle', runtimeFolder, containerName],
+      words: [...prefix, ...crun(machine), 'run', '--bundle', runtimeFolder, containerName],
       options: [
         ...texts.flatMap(([name], i) => ['--perms', '644', '--file', `${at + i}`, `${runtimeFolder}/${name}`]),
         ...Object.values(container.devices ?? {}).flatMap(path => ['--dev-bind', path, path])

@@ -32,6 +32,16 @@ function named<T extends z.ZodType>(entry: T) {
 
 const variableName = z.string().regex(/^[^=\0]{1,200}$/, 'must be the name of an environment variable')
 
+const imageMount = z.strictObject({
+  volume: z.string().optional(),
+  /** The folder inside the volume that a container gets. Default: the whole volume. */
+  subpath: z
+    .string()
+    .regex(/^(?!([^\0]*\/)?\.{0,2}(\/|$))[^\0\n]{1,500}$/, 'must be a folder inside the volume')
+    .optional(),
+  readOnly: z.boolean().optional()
+})
+
 /** What a container image says besides its command and its environment. */
 const image = z.strictObject({
   /** The digest of the image's manifest or index, as its registry shows it. */
@@ -47,9 +57,7 @@ const image = z.strictObject({
     .regex(/^SIG[A-Z0-9]{2,10}$/)
     .optional(),
   /** The volume at each path of the image. `data` is the data folder. Without a volume, the image's own file is there, read-only. */
-  mounts: z
-    .record(absolutePath, z.strictObject({ volume: z.string().optional(), readOnly: z.boolean().optional() }))
-    .optional(),
+  mounts: z.record(absolutePath, imageMount).optional(),
   /** Absent if Instar 0.3.0 has built the release. Its image runs as one user. */
   container: containerSchema.optional()
 })
@@ -311,6 +319,8 @@ function flawOfProcesses(program: Program): string | undefined {
       return `the process ${name} shares the network of ${shared}, so give that process a network of its own`
     if (hasContainers(process) !== hasContainers(program))
       return 'only some processes are containers, so release it again'
+    if (Object.values(image?.mounts ?? {}).some(each => each.subpath && !(each.volume && hasContainers(process))))
+      return `only a container's volume can have a subpath, so remove it from the process ${name}`
     for (const [path, { volume = 'data' }] of Object.entries(image?.mounts ?? {}))
       if (volume !== 'data' && program.volumes?.[volume]?.kind !== 'folder')
         return `the process ${name} mounts ${volume} at ${path}, so declare a folder volume with that name`

@@ -50,6 +50,19 @@ export function volumeChangesOf(before: Program | undefined, after: Program): { 
   }
 }
 
+/** Names a volume with the paths at which images mount it, as in `media (web:/media, its folder new at loader:/out)`. */
+export function describeVolume(program: Program, name: string): string {
+  const places = processesOf(program).flatMap(process =>
+    Object.entries(process.image?.mounts ?? {})
+      .filter(([, { volume }]) => volume === name)
+      .map(([path, { subpath }]) => {
+        const place = program.name === undefined ? path : `${process.name}:${path}`
+        return subpath === undefined ? place : `its folder ${subpath} at ${place}`
+      })
+  )
+  return places.length === 0 ? name : `${name} (${places.join(', ')})`
+}
+
 /** Says what operators lose with a release. The author's plan and each request for an approval show these sentences. */
 export function programWarnings(before: Program | undefined, after: Program | undefined): string[] {
   if (after === undefined) return []
@@ -59,11 +72,15 @@ export function programWarnings(before: Program | undefined, after: Program | un
       .map(each => each.name)
       .filter(name => !namesOf(after).some(each => each.name === name))
   const lists = {
-    'The service no longer sees these volumes, although their data stays at the peers': dropped,
-    'These volumes start EMPTY, unless an operator binds or adopts a folder': empty,
-    'Rollbacks and backups no longer cover these volumes': foldersOf(before, 'rolled back').filter(
-      name => foldersOf(after).includes(name) && !foldersOf(after, 'rolled back').includes(name)
+    'The service no longer sees these volumes, although their data stays at the peers': dropped.map(name =>
+      describeVolume(before ?? after, name)
     ),
+    'These volumes start EMPTY, unless an operator binds or adopts a folder': empty.map(name =>
+      describeVolume(after, name)
+    ),
+    'Rollbacks and backups no longer cover these volumes': foldersOf(before, 'rolled back')
+      .filter(name => foldersOf(after).includes(name) && !foldersOf(after, 'rolled back').includes(name))
+      .map(name => describeVolume(after, name)),
     'These processes are gone': before?.processes ? gone(each => processesOf(each)) : [],
     'These endpoints are gone, and their callers will fail': gone(endpointsOf)
   }

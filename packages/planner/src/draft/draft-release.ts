@@ -8,6 +8,7 @@ import {
   isSameJson,
   newestOf,
   plural,
+  processesOf,
   programWarnings,
   shortPeer,
   sourceVersionOf,
@@ -114,7 +115,7 @@ function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] 
   const questions = programsOf(draft).flatMap(([before, after]) => {
     const { dropped, empty } = volumeChangesOf(before, after)
     const open = empty.filter(name => had[name] !== 'none')
-    if (dropped.length === 0 || open.length === 0) return []
+    if (dropped.length === 0 || open.length === 0) return subpathQuestions(before, after, had)
     const same =
       after.image && after.name
         ? `make it a named volume with \`name: ${dropped[0]}\` in the compose file`
@@ -125,6 +126,23 @@ function volumeQuestions(draft: Draft, { had = {} }: RepairOptions): Question[] 
     }
   })
   return [...new Map(questions.map(each => [each.text, each])).values()]
+}
+
+/** A mount can also lose its files while all volumes stay, if it moves to or from a folder inside one. */
+function subpathQuestions(before: Program, after: Program, had: NonNullable<RepairOptions['had']>): Question[] {
+  return processesOf(after).flatMap(({ name, isMain, image }) => {
+    const earlier = processesOf(before).find(each => (before.name === undefined ? isMain : each.name === name))
+    return Object.entries(image?.mounts ?? {}).flatMap(([path, mount]) => {
+      const old = earlier?.image?.mounts?.[path]
+      if (old?.volume === undefined || mount.volume === undefined || had[mount.volume] === 'none') return []
+      const [from, to] = [old, mount].map(each => [each.volume, each.subpath ?? []].flat().join('/'))
+      if (from === to || (old.subpath ?? mount.subpath) === undefined) return []
+      return {
+        text: `This release mounts ${to} instead of ${from} at ${name}:${path}, but peers move no files. Can the service do without the files in ${from}? If not, keep the old source.`,
+        answer: { had: { [mount.volume]: 'none' } }
+      }
+    })
+  })
 }
 
 /** Builds the sources. A folder or an image inherits the module and the settings of version `base`. */

@@ -249,6 +249,19 @@ describe('a volume', () => {
     })
   })
 
+  it('raises a question if a mount moves to another folder inside it', async () => {
+    const mounting = (subpath: string) => ({
+      ...volumes('a'),
+      name: 'web',
+      image: { ...image, container: {}, mounts: { '/srv': { volume: 'a', subpath } } }
+    })
+    const moveTo = (subpath: string, options: Options = {}) =>
+      release([{ program: mounting('x') }], [folderSource(mounting(subpath))], options)
+    await expect(moveTo('y')).rejects.toMatchObject(asking('mounts a/y instead of a/x at web:/srv', '--had a=none'))
+    for (const draft of [await moveTo('x'), await moveTo('y', { had: { a: 'none' } })])
+      expect(draft.descriptor.runtime).toBe('>=0.5.0')
+  })
+
   it.each<[string, string[], Options, string[]]>([
     ['added', ['a', 'b'], {}, ['start EMPTY']],
     ['dropped', [], {}, ['no longer sees']],

@@ -31,16 +31,16 @@ export function foldersOfJob({
   return folders
 }
 
-/** Lists the mounts of those folders. Of several mounts of a volume, those come first whose image has files or an owner there. */
+/** Lists the mounts of those whole folders. Of several mounts of a volume, those come first whose image has files or an owner there. */
 export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
   const folders = foldersOfJob(job)
   const mounted = []
   for (const process of processesOf(job.program)) {
     const { mounts = {}, uid = 0, gid = 0, container } = process.image ?? {}
     const [image, user] = [await job.folderOf(process.bundle), uid === 0 ? undefined : ([uid, gid] as const)]
-    for (const [path, { volume = '', readOnly: isReadOnly = false }] of Object.entries(mounts)) {
+    for (const [path, { volume = '', subpath, readOnly: isReadOnly = false }] of Object.entries(mounts)) {
       const [folder, fills] = [folders.get(volume), container?.fills?.includes(path) === true]
-      if (folder === undefined) continue
+      if (folder === undefined || subpath !== undefined) continue
       const rank = Number(fills) + Number(existsSync(join(images, process.bundle, path)))
       mounted.push({ rank, isBound: !isInside(root, folder), process, folder, image, path, user, isReadOnly, fills })
     }

@@ -119,14 +119,20 @@ function inImage(
   const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
   const volumes = [{ name: 'data', path: view.data, copy: undefined }, ...view.folders]
   const pathOf = (volume: string): string =>
-    Object.keys(declared).find(to => declared[to]?.volume === volume) ?? `/instar/volumes/${volume}`
+    Object.keys(declared).find(to => declared[to]?.volume === volume && !declared[to].subpath) ??
+    `/instar/volumes/${volume}`
   const named = volumes.filter(({ name }) => JSON.stringify([words, env]).includes(`{${name}}`))
   const wanted = { ...Object.fromEntries(named.map(({ name }) => [pathOf(name), { volume: name }])), ...declared }
   const mounts: Array<ImageRoot['mounts'][number]> = Object.entries<(typeof declared)[string]>(wanted).map(
-    ([to, { volume, readOnly }]) => {
+    ([to, { volume, subpath, readOnly }]) => {
       const from = volumes.find(each => each.name === volume)?.path
       // A published file comes from the bundle, where no process can replace it by a link.
-      return { from: from ?? releasePath + resolveInRoot(files, to), to, isReadOnly: readOnly === true || !from }
+      return {
+        from: from ?? releasePath + resolveInRoot(files, to),
+        to,
+        subpath,
+        isReadOnly: readOnly === true || !from
+      }
     }
   )
   for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })

@@ -12,7 +12,13 @@ export interface ImageRoot {
   readonly uid: number
   readonly gid: number
   /** Paths of the ordinary sandbox that appear in the image. */
-  readonly mounts: ReadonlyArray<{ readonly from: string; readonly to: string; readonly isReadOnly?: boolean }>
+  readonly mounts: ReadonlyArray<{
+    readonly from: string
+    /** For a container: the folder inside `from` that appears instead of the whole. */
+    readonly subpath?: string | undefined
+    readonly to: string
+    readonly isReadOnly?: boolean
+  }>
   /** The signal that asks the command to end. Its children do not get it. */
   readonly stopSignal: NodeJS.Signals
 }

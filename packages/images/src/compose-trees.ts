@@ -1,0 +1,47 @@
+// Under Docker, `./media` and `./media/downloads` are one tree. So the outer folder becomes the volume, and the inner one a subpath of it.
+// Peers move no files between volumes. So a folder that already is a volume stays one, whatever a later release mounts around it.
+
+import { relative } from 'node:path'
+import { isInside } from '@instar/disk'
+import { volumeName, type Mounts } from './build-service.js'
+
+/** A mount of a folder of the author's machine, whose files are not published. */
+export interface BoundFolder {
+  /** The real path of the source. */
+  readonly path: string
+  readonly service: string
+  readonly target: string
+  /** The mount that the service had at this target in the last release. */
+  readonly earlier: Mounts[string] | undefined
+}
+
+/** Whether a path belongs to the tree of a folder. A folder around the project has no tree, because each author has the project elsewhere. */
+export function isInTree(project: string, folder: string, path: string): boolean {
+  return folder === path || (isInside(folder, path) && (folder === project || !isInside(folder, project)))
+}
+
+/** Returns the folders that become volumes, with their names. Inner folders come first, and each bound folder is in the tree of one. */
+export function chooseVolumeRoots(
+  project: string,
+  folders: readonly BoundFolder[],
+  earlierVolumes: readonly string[]
+): Array<readonly [root: string, volume: string]> {
+  // A path outside the project differs between machines, and may name its user. So it is no part of the volume's name.
+  const toOwnName = (path: string): string | undefined =>
+    path !== project && isInside(project, path) ? volumeName(relative(project, path)) : undefined
+  const toName = ({ path, service, target, earlier }: BoundFolder): string =>
+    toOwnName(path) ?? (earlier?.subpath === undefined ? earlier?.volume : undefined) ?? volumeName(service + target)
+  const roots = new Map<string, string>()
+  const add = (path: string, volume: string): void => void roots.set(path, roots.get(path) ?? volume)
+
+  for (const each of folders) if (earlierVolumes.includes(toName(each))) add(each.path, toName(each))
+  // An inner folder stays in its volume when the last mount of the outer folder is removed.
+  for (const { path, earlier: { volume, subpath } = {} } of folders) {
+    if (volume === undefined || subpath === undefined || !path.endsWith(`/${subpath}`)) continue
+    const root = path.slice(0, -subpath.length - 1)
+    if ((toOwnName(root) ?? volume) === volume && ![...roots.values()].includes(volume)) add(root || '/', volume)
+  }
+  for (const each of folders.toSorted((a, b) => a.path.length - b.path.length))
+    if (![...roots.keys()].some(root => isInTree(project, root, each.path))) add(each.path, toName(each))
+  return [...roots].sort(([a], [b]) => b.length - a.length)
+}
