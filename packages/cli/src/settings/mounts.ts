@@ -2,7 +2,7 @@
 // process, and choose the label themselves.
 
 import { basename, isAbsolute, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError, processesOf, releasePath } from '@instar/core'
 import type { StoredMount } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import { assertHasProgram, assertProcess, type KnownReleases } from './releases.js'
@@ -31,6 +31,7 @@ export function planMount(
       'BadInput',
       `${target} has a mount ${describeScope(rival.process)} already: choose another path, or first run ${toRemoveCommand(rival)}.`
     )
+  if (!atTarget.some(each => each.process === process)) assertCoversNothing(releases, target, process)
   const [name = chooseName(mounts, target, process), ...unset] = atTarget
     .filter(each => each.process === process)
     .map(each => each.name)
@@ -52,6 +53,25 @@ export function planUnmount(mounts: readonly StoredMount[], path: string, proces
 /** Says which processes get a mount, as in "for web". */
 export function describeScope(process: string | undefined): string {
   return `for ${process ?? 'all processes'}`
+}
+
+/** A mount inside a volume or the release can be intended, and so can one over a read-only volume. One around them hides neither. */
+function assertCoversNothing(releases: KnownReleases, target: string, process: string | undefined): void {
+  if (target === releasePath)
+    throw new InstarError(
+      'BadInput',
+      `A mount at ${target} would hide the files of every release: choose another path.`
+    )
+  const processes = releases === 'unchecked' ? [] : releases.flatMap(each => processesOf(each.program))
+  for (const { name, image } of processes.filter(each => each.name === (process ?? each.name))) {
+    const { volume, readOnly } = image?.mounts?.[target] ?? {}
+    if (volume === undefined || readOnly === true) continue
+    const other = volume === 'data' ? '' : `, or give the volume your folder with instar service volume bind ${volume}`
+    throw new InstarError(
+      'BadInput',
+      `A mount at ${target} would hide the volume ${volume} from ${name}, so rollbacks and backups would miss its writes: choose another path${other}.`
+    )
+  }
 }
 
 function toRemoveCommand({ target, process }: StoredMount): string {

@@ -6,8 +6,11 @@ const mounts = [
   { name: 'mount.photos', source: '/srv/photos', target: '/photos', process: undefined, isWritable: true },
   { name: 'mount.web.mine', source: '/srv/out', target: '/my out', process: 'web', isWritable: false }
 ]
+const image = {
+  mounts: { '/db': { volume: 'db' }, '/my out': { volume: 'out' }, '/in': { volume: 'in', readOnly: true } }
+}
 const add = (wanted: object) =>
-  planMount(releasesWith({ processes: { db: {} } }), mounts, {
+  planMount(releasesWith({ image, processes: { db: { files: {} } } }), mounts, {
     source: '/a',
     target: '/b',
     process: undefined,
@@ -22,6 +25,8 @@ test.each([
   ['leaves that of another process', { target: '/my out', process: 'db' }, { 'mount.db.my': '/a:/my out' }],
   ['leaves one with a similar target', { target: '/old/photos' }, { 'mount.photos_2': '/a:/old/photos' }],
   ['gets no process from a dot in its target', { target: '/db.pem' }, { 'mount.db': '/a:/db.pem' }],
+  ['can lie inside a volume', { target: '/db/in' }, { 'mount.in': '/a:/db/in' }],
+  ['can cover a read-only volume', { target: '/in' }, { 'mount.in': '/a:/in' }],
   ['needs no letter in its target', { target: '/2024' }, { 'mount.path': '/a:/2024' }]
 ])('a mount %s', (_title, wanted, set) => {
   expect(add(wanted)).toEqual({ set, unset: [] })
@@ -32,6 +37,8 @@ test.each([
   [{ target: '/b/..' }, '/b/.. cannot be the target'],
   [{ target: '/b:rw' }, '/b:rw has a colon'],
   [{ source: '/a:/c' }, '/a:/c has a colon'],
+  [{ target: '/db/' }, 'would hide the volume db from web'],
+  [{ target: '/instar/release' }, 'would hide the files of every release'],
   [{ process: 'bd' }, 'no process bd: choose from web, db'],
   [{ target: '/photos', process: 'db' }, '/photos has a mount for all processes already'],
   [{ target: '/my out' }, '/my out has a mount for web already']
