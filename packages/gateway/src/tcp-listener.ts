@@ -1,7 +1,8 @@
 // Passes TCP connections to the running program, for servers that do not speak HTTP/1.1.
 //
 // The peer does not know the protocol, so it never repeats bytes and cannot move a connection to the next version. During a switch, a new
-// connection waits until the next program is ready. An open connection is closed at a quiet moment, and its client must connect again.
+// connection waits until the next program is ready. An open connection is reset at a quiet moment, and its client must connect again.
+// A quiet connection may be a stalled transfer, so the peer never ends a connection cleanly by itself.
 
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
@@ -9,6 +10,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { InstarError } from '@instar/core'
 import type { HealthWatch } from '@instar/driver'
 import type { ProgramGate, ProgramLease } from '@instar/program'
+import { joinSockets, resetSocket } from '@instar/program/sockets'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { boundConnections, type BoundConnections } from './http/bound-connections.js'
@@ -52,12 +54,10 @@ export interface TcpListenerInit {
 
 const connectionsMax = 8192
 const retryMs = 50
-/** At a switch, a connection is closed once the program has sent the last bytes and this time has passed. */
+/** At a switch, a connection is reset once the program has sent the last bytes and this time has passed. */
 const quietMs = 250
-/** At a switch, a connection that never becomes quiet is closed after this time. */
+/** At a switch, a connection that never becomes quiet is reset after this time. */
 const closingMs = 1000
-/** How long a caller may take to read the last bytes after the program's connection has closed. */
-const lingerMs = 60_000
 const socketOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
 
 /** The TCP server for callers of a program. */
@@ -73,7 +73,7 @@ export class TcpListener {
   constructor(init: TcpListenerInit) {
     this.#init = init
     this.#server = createServer(socketOptions, caller => void this.#accept(caller))
-    this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax)
+    this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax, resetSocket)
   }
 
   /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
@@ -89,10 +89,10 @@ export class TcpListener {
     this.#server.emit('connection', socket)
   }
 
-  /** Gives open connections a short time to end, and then closes them. */
+  /** Gives open connections a short time to end, and then resets them. */
   async stop(): Promise<void> {
     const timer = setTimeout(() => {
-      for (const caller of this.#callers) caller.destroy()
+      for (const caller of this.#callers) resetSocket(caller)
     }, closingMs)
     await new Promise(resolve => this.#server.close(resolve))
     clearTimeout(timer)
@@ -115,7 +115,7 @@ export class TcpListener {
       this.#init.log.warn(`closing TCP connections: ${refusal}`)
     this.#lastRefusal = refusal
     if (refusal === undefined) caller.on('data', () => this.#bound.use(caller))
-    else caller.destroy()
+    else resetSocket(caller)
   }
 
   /** Connects the caller with the program. Returns the reason if that has failed. */
@@ -137,7 +137,7 @@ export class TcpListener {
 
 type Count = ReturnType<HealthWatch['connected']>
 
-/** One connection to the program on behalf of a caller. Backpressure and half-closing work in both directions. */
+/** One connection to the program on behalf of a caller. Backpressure, half-closing and resets work in both directions. */
 class Relay {
   readonly #caller: Socket
   #program: Socket | undefined
@@ -166,10 +166,10 @@ class Relay {
       await once(program, 'connect', { signal })
     } catch {
       // The listener tries again, and reports a lasting failure.
-      program.destroy()
+      resetSocket(program)
       return false
     }
-    caller.pipe(program).pipe(caller)
+    joinSockets(caller, program)
     caller.on('data', () => {
       this.#quietSinceMs = Infinity
       this.#askedMs = performance.now()
@@ -181,11 +181,6 @@ class Relay {
       lease.answered()
       this.#settle(true)
     })
-    // After an orderly end, the caller's last bytes must still reach the program.
-    caller.on('close', () =>
-      caller.readableEnded && program.readableEnded ? program.destroySoon() : program.destroy()
-    )
-    program.on('close', () => caller.setTimeout(lingerMs, () => caller.destroy()).destroySoon())
     return true
   }
 
@@ -198,7 +193,9 @@ class Relay {
 
   cut(): void {
     this.#count = undefined
-    this.#program?.destroy(new Error('the program is being stopped'))
+    // The error makes `open` try again with the next program.
+    if (this.#program?.connecting === true) this.#program.destroy(new Error('the program is being stopped'))
+    else if (this.#program !== undefined) resetSocket(this.#program)
   }
 
   #settle(isAnswered: boolean): void {

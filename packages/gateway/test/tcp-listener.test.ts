@@ -31,6 +31,14 @@ async function start(init: Partial<TcpListenerInit> = {}) {
   return { gate, warn, run, call: (localAddress = '127.0.0.1') => connect({ ...at, localAddress }) }
 }
 
+/** Returns the text that a connection gets before its reset. */
+async function textBeforeReset(socket: Socket): Promise<string> {
+  let received = ''
+  socket.on('data', bytes => (received += String(bytes)))
+  await expect(once(socket, 'end')).rejects.toThrow('ECONNRESET')
+  return received
+}
+
 const echo = (socket: Socket) => socket.pipe(socket)
 
 test('passes all bytes in both directions, also after the caller has closed its side', async () => {
@@ -40,7 +48,7 @@ test('passes all bytes in both directions, also after the caller has closed its 
   expect(sent.equals(await buffer(call().end(sent)))).toBe(true)
 })
 
-test('a switch lets an answer through, closes open connections, and holds new ones for the next program', async () => {
+test('a switch lets an answer through, resets open connections, and holds new ones for the next program', async () => {
   const { run, call, gate } = await start()
   const old = await run(() => undefined)
   async function ask() {
@@ -48,7 +56,7 @@ test('a switch lets an answer through, closes open connections, and holds new on
     caller.write('question')
     const [program] = (await once(old, 'connection')) as [Socket]
     await once(program, 'data')
-    return { program, answer: text(caller) }
+    return { program, answer: textBeforeReset(caller) }
   }
   const [answered, ignored] = [await ask(), await ask()]
   const drained = gate.drain(3_600_000)
@@ -73,10 +81,10 @@ test('a connection waits if the program has died unnoticed', async () => {
 test.for([
   [{ holdMs: 5 }, 'no program was ready within 5 ms'],
   [{ refusal: () => 'a copy runs' }, 'a copy runs']
-] as const)('closes connections that it cannot pass on, and logs the reason once: %j', async ([init, reason]) => {
+] as const)('resets connections that it cannot pass on, and logs the reason once: %j', async ([init, reason]) => {
   const { call, gate, warn } = await start(init)
   gate.hold()
-  expect([await text(call()), await text(call())]).toEqual(['', ''])
+  expect([await textBeforeReset(call()), await textBeforeReset(call())]).toEqual(['', ''])
   expect(warn.mock.calls).toEqual([[`closing TCP connections: ${reason}`]])
 })
 
@@ -90,7 +98,7 @@ test('an address that fills the port loses its idle connections to other callers
   }
   const [early, busy, idle] = [await used(call()), await used(call('127.0.0.2')), await used(call('127.0.0.2'))]
   await used(busy)
-  const [late] = await Promise.all([used(call('127.0.0.3')), once(idle, 'close')])
+  const [late] = await Promise.all([used(call('127.0.0.3')), textBeforeReset(idle)])
   for (const socket of [early, busy, late]) expect(await text(socket.end('open'))).toBe('open')
 })
 

@@ -13,8 +13,14 @@ export interface BoundConnections {
 /**
  * Limits a server to `max` open connections. Above the limit, the address with the most connections loses the one that was idle longest
  * (decision 16). So one caller can neither exhaust the peer's file descriptors nor lock out the others.
+ *
+ * @param evict closes that connection
  */
-export function boundConnections(server: Server, max: number): BoundConnections {
+export function boundConnections(
+  server: Server,
+  max: number,
+  evict = (socket: Socket): void => void socket.destroy()
+): BoundConnections {
   // A connection can need a second descriptor towards the program, and half of all descriptors remain for the rest of the peer.
   const limit = Math.min(max, fileDescriptorsMax() / 4)
   const accounts = new Map<Socket, string>()
@@ -42,7 +48,7 @@ export function boundConnections(server: Server, max: number): BoundConnections 
     if (accounts.size <= limit) return
     const [idlest = socket] = [...sockets.values()].reduce((most, each) => (each.size > most.size ? each : most))
     remove(idlest)
-    idlest.destroy()
+    evict(idlest)
   })
   return {
     use(socket, account) {

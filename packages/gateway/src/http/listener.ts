@@ -12,7 +12,7 @@ import { Dispatcher } from './dispatcher.js'
 import { Exchange } from './exchange.js'
 import { Refusal, toProblem } from './problem.js'
 import { Quota } from './quota.js'
-import { isPreflight, reply } from './reply.js'
+import { abortResponse, isPreflight, reply } from './reply.js'
 import { parseRequestHead, type RequestHead } from './request-head.js'
 import type { Access } from '../access/access.js'
 
@@ -90,7 +90,7 @@ export class Listener {
     server
       .off('connection', speakHttp)
       .on('connection', socket => this.#choose(socket, () => speakHttp.call(server, socket)))
-    this.#bound = boundConnections(server, limits.connectionsMax)
+    this.#bound = boundConnections(server, limits.connectionsMax, socket => this.#cut(socket))
     this.#unauthorized = boundConnections(server, limits.unknownConnectionsMax)
     server.on('connection', socket => {
       this.#connections.set(socket, { exchange: undefined, pipelined: 0 })
@@ -139,7 +139,7 @@ export class Listener {
     for (const [socket, { exchange, http2 }] of ofMembers) if ((exchange ?? http2) === undefined) socket.destroySoon()
     for (const [, { http2 }] of this.#connections) http2?.close()
     const timer = setTimeout(() => {
-      for (const [socket] of this.#connections) socket.destroy()
+      for (const [socket] of this.#connections) this.#cut(socket)
     }, this.#init.limits.stopMs)
     await Promise.all([new Promise(resolve => this.#server.close(resolve)), ...closed])
     clearTimeout(timer)
@@ -279,11 +279,19 @@ export class Listener {
     return new CallError('OutOfContract', { message, executed: 'unknown' })
   }
 
+  #cut(socket: Socket): void {
+    const response = this.#connections.get(socket)?.exchange?.response
+    if (response !== undefined) abortResponse(response)
+    socket.destroy()
+  }
+
   /** Closes an inactive connection, unless the caller is waiting for the service's response. */
   #onSilence(socket: Socket): void {
     const request = this.#connections.get(socket)?.exchange?.request
     const isWaiting = request !== undefined && (request.complete || request.readableFlowing !== true)
-    if (!isWaiting || socket.writableLength > 0) socket.destroy()
+    // Without a clean end, a member would pass a reset on to its program.
+    if (request === undefined && socket.writableLength === 0) socket.destroySoon()
+    else if (!isWaiting || socket.writableLength > 0) this.#cut(socket)
     // TCP keepalive detects a caller that vanishes while a stream is quiet.
     else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
   }
@@ -294,7 +302,7 @@ export class Listener {
     for (const [socket, { exchange, http2 }] of this.#connections) {
       http2?.checkTokens(access)
       if (exchange?.token !== undefined && access.tokenWithKey(exchange.token.key) instanceof CallError)
-        socket.destroy()
+        this.#cut(socket)
     }
     const before = this.#unrevoked
     this.#unrevoked = access.unrevoked()

@@ -134,6 +134,8 @@ export class Pipe {
       else response.write(part)
     })
     answer.on('end', () => {
+      // Node also ends a body without a length if its connection breaks.
+      if (this.#isOver) return
       if (!response.writableEnded) response.end()
       this.#end(
         this.#kept && { status, headers: without(headers, lengthHeader), body: Buffer.concat(this.#kept) },

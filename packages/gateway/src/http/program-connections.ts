@@ -1,6 +1,7 @@
 import { request, type Agent, type ClientRequest } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { InFlightMap } from '@instar/core'
+import { isEndedByReset } from '@instar/program/sockets'
 
 const host = '127.0.0.1'
 /** Shorter than the timeouts of servers, so that a POST is not sent on a connection just as the program closes it. */
@@ -60,6 +61,8 @@ export class ProgramConnections {
       if (at >= 0) this.#idle.splice(at, 1)[0]?.destroy()
     }
     const timer = setTimeout(closeIfIdle, idleMs).unref()
+    // This listener comes before that of Node's client, which would take a body without a length for complete.
+    socket.on('end', () => isEndedByReset(socket) && socket.emit('error', new Error('read ECONNRESET')))
     socket.on('free', () => {
       this.#idle.push(socket)
       timer.refresh()

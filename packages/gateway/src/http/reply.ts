@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { resetSocket } from '@instar/program/sockets'
 import { allowedOrigin } from './access.js'
 import { without } from './headers.js'
 import type { Answer } from './problem.js'
@@ -32,7 +33,7 @@ export function reply(
   isUploading = false
 ): void {
   if (response.headersSent) {
-    if (!response.writableEnded) response.destroy()
+    if (!response.writableEnded) abortResponse(response)
     return
   }
   const hasBody = status !== 204 && status !== 304
@@ -41,6 +42,12 @@ export function reply(
     response.write(body)
     response.req.once('end', () => response.end()).resume()
   } else response.end(hasBody ? body : undefined)
+}
+
+/** Breaks a response off. HTTP/1.0 has no chunks, so only a reset shows such a caller that the body is incomplete. */
+export function abortResponse(response: ServerResponse): void {
+  if (response.req.httpVersion === '1.0') resetSocket(response.req.socket)
+  response.destroy()
 }
 
 /** Whether this is a browser's CORS preflight request. Browsers send no token with a preflight. */

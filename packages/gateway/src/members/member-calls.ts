@@ -13,6 +13,7 @@ import { onDisk, type DataPaths } from '@instar/disk'
 import type { HealthWatch } from '@instar/driver'
 import type { Overlay } from '@instar/network'
 import { membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
+import { resetSocket } from '@instar/program/sockets'
 import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTransport } from '@instar/rpc'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
@@ -207,7 +208,7 @@ export class MemberCalls implements MemberSource {
   #connect({ peer, endpoint }: MemberEndpoint, socket: Socket): void {
     const [version, to] = [this.#version, this.#called.get(peer)]
     const kind = to?.called.endpoints.find(each => each.name === endpoint)?.kind
-    if (to === undefined || kind === undefined || version === undefined) return void socket.destroy()
+    if (to === undefined || kind === undefined || version === undefined) return resetSocket(socket)
     const { className, contractId } = to.called
     const onOutcome: Destination['onOutcome'] = (code, method) => {
       const { plan } = this.#init.state().host

@@ -1,5 +1,6 @@
 import { Server, type Socket } from 'node:net'
 import { CallError, messageOf, shortPeer } from '@instar/core'
+import { joinSockets, resetSocket } from '@instar/program/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
 import { boundConnections } from '../http/bound-connections.js'
 import type { MemberProtocol } from '../member-connection.js'
@@ -26,8 +27,6 @@ const answerMs = { live: 3000, silent: 500 }
 /** After a failed dial, connections are refused for this time, so that a busy program cannot flood the network with dials. */
 const redialMs = 250
 const connectionsMax = 8192
-/** How long the program may take to read the last bytes of a connection that has ended. */
-const lingerMs = 60_000
 
 interface Link {
   /** Resolves with the reason if the dial has failed. */
@@ -42,7 +41,7 @@ export class OutgoingConnections {
   readonly #sockets = new Set<Socket>()
   /** Never listens. It only gathers the connections of all addresses under one limit. */
   readonly #all = new Server()
-  readonly #bound = boundConnections(this.#all, connectionsMax)
+  readonly #bound = boundConnections(this.#all, connectionsMax, resetSocket)
   #isStopped = false
 
   constructor(init: OutgoingInit) {
@@ -89,7 +88,7 @@ export class OutgoingConnections {
   async stop(): Promise<void> {
     this.#isStopped = true
     await Promise.all([...this.#links.values()].flatMap(({ tunnel }) => tunnel?.close() ?? []))
-    for (const socket of this.#sockets) socket.destroy()
+    for (const socket of this.#sockets) resetSocket(socket)
   }
 
   #linkTo(peer: string): Link {
@@ -118,16 +117,8 @@ export class OutgoingConnections {
 
   #join(local: Socket, remote: TunnelSocket, { onOutcome }: Destination): void {
     remote.onOutcome = onOutcome
-    local.pipe(remote).pipe(local)
+    joinSockets(local, remote)
     local.on('data', () => this.#bound.use(local))
-    // After an orderly end, the program's last bytes must still reach the member.
-    local.on('close', () => (local.readableEnded ? remote.destroySoon() : remote.destroy()))
-    remote.on('close', () => {
-      if (local.destroyed) return
-      // An answer that ends with its connection must not look complete if the tunnel has broken.
-      if (remote.errored instanceof CallError) local.resetAndDestroy()
-      else local.setTimeout(lingerMs, () => local.destroy()).destroySoon()
-    })
   }
 
   async #refuse(socket: Socket, { code, message }: CallError, { peer, kind }: Destination): Promise<void> {
@@ -137,7 +128,7 @@ export class OutgoingConnections {
     })
     await this.#init.protocolOf(kind).then(
       protocol => socket.destroyed || protocol.refuse(socket, error),
-      () => socket.destroy()
+      () => resetSocket(socket)
     )
   }
 }

@@ -9,6 +9,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import { databaseServersOf } from '../databases/database-watch.js'
 import type { MemberSource } from '../launch/member-view.js'
 import { loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
+import { joinSockets, resetSocket } from './sockets.js'
 
 /** Says which doors a network needs. */
 export interface DoorsJob {
@@ -129,13 +130,8 @@ export function relay(server: Server, reach: () => Promise<Socket>): Server {
   return server.on('connection', caller => {
     Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
     void reach().then(
-      target => {
-        Object.assign(target, { allowHalfOpen: true }).on('error', () => caller.resetAndDestroy())
-        if (caller.destroyed) return void target.destroy()
-        caller.on('error', () => target.destroy())
-        caller.setNoDelay().pipe(target.setNoDelay()).pipe(caller)
-      },
-      () => caller.destroy()
+      target => joinSockets(caller.setNoDelay(), Object.assign(target, { allowHalfOpen: true }).setNoDelay()),
+      () => resetSocket(caller)
     )
   })
 }

@@ -7,7 +7,7 @@ export const tunnelFrame = {
   open: 1,
   accept: 2,
   data: 3,
-  /** Ends a connection in both directions. In place of `accept`, its payload is the refusal. */
+  /** Ends a connection in both directions. Without an `end` before it, it is a reset. In place of `accept`, its payload is the refusal. */
   close: 4,
   /** The sender has no more data. */
   end: 5,
@@ -46,6 +46,8 @@ export class TunnelSocket extends Duplex {
   readonly remoteAddress = '127.0.0.1'
   bytesRead = 0
   bytesWritten = 0
+  /** Whether the other end has closed the connection without a clean end. The received bytes and the event `end` still follow. */
+  isReset = false
   /** Receives what the other end passes to {@link report}. */
   onOutcome: ((outcome: CallOutcome, method: string) => void) | undefined
   readonly #link: SocketLink
@@ -99,7 +101,10 @@ export class TunnelSocket extends Duplex {
       return this.#credit <= windowBytes
     }
     if (kind !== tunnelFrame.end && kind !== tunnelFrame.close) return false
-    if (!this.#hasEnd) this.push(null)
+    if (!this.#hasEnd) {
+      this.isReset = kind === tunnelFrame.close
+      this.push(null)
+    }
     this.#hasEnd = true
     if (kind === tunnelFrame.end) return true
     // As with TCP, the received bytes can still be read, and a write fails.
