@@ -65,7 +65,7 @@ export async function makeRoundTrip(
     failure = `version ${upgraded.object.version} does not run on the copy`
     const newAnswers = await withProgram(upgraded, askAll)
     failure = `version ${before.object.version} does not start again after version ${upgraded.object.version}`
-    const result = judge(queries, samples, controls, await withProgram(back, askAll))
+    const result = judge(queries, samples, controls, await withProgram(back, askAll), reads.length > 0)
     const isDamaged = result.failures.length > 0 && result.unchecked.length < queries.length
     if (!isDamaged || judge(queries, samples, controls, newAnswers).failures.length === 0) return result
     const warning = `version ${upgraded.object.version} also answers differently, so the upgrade itself may lose data`
@@ -112,7 +112,14 @@ function askReads(reads: readonly SampledRead[], target: ReplayTarget, signal: A
   })
 }
 
-function judge(queries: readonly string[], samples: readonly Sample[], controls: Answers, afters: Answers): RoundTrip {
+/** @param isPrivate whether the programs have got callers' reads. Any later answer can then contain their credentials (R23) */
+function judge(
+  queries: readonly string[],
+  samples: readonly Sample[],
+  controls: Answers,
+  afters: Answers,
+  isPrivate = true
+): RoundTrip {
   const unchecked = new Set(queries)
   const failures = new Map<string, string>()
   for (const [i, sample] of samples.entries()) {
@@ -124,9 +131,11 @@ function judge(queries: readonly string[], samples: readonly Sample[], controls:
         : compare(sample.value, 'error' in control ? sample.value : control.value, after.value)
     if (values > 0 || difference !== undefined) unchecked.delete(sample.method)
     if (difference === undefined || failures.has(sample.method)) continue
-    // The answer to a caller's read is private.
-    const ofRead = 'error' in after ? difference : ' answers differently after the rollback'
-    failures.set(sample.method, sample.read === undefined ? callText(sample) + difference : sample.method + ofRead)
+    const isQuery = sample.read === undefined
+    // The error of a read has only the peer's own words.
+    const mayQuote = !isPrivate || (!isQuery && 'error' in after)
+    const words = mayQuote ? difference : ` ${'error' in after ? 'fails' : 'answers differently'} after the rollback`
+    failures.set(sample.method, (isQuery ? callText(sample) : sample.method) + words)
   }
   const found = unchecked.size === queries.length ? [nothingCompared] : [...failures.values()]
   return { calls: samples.length, unchecked: [...unchecked], failures: found.slice(0, failuresMax) }
