@@ -7,6 +7,7 @@ import {
   type StateRehearsalResult,
   type Visited
 } from '@instar/driver'
+import type { Namespaces } from '@instar/sandbox'
 import { rehearse, type RehearsalInit, rehearseState, replaySample } from './rehearsal/rehearsal.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
@@ -52,10 +53,11 @@ export class ClassDriver extends HostManager implements Driver {
     plan: HostPlan,
     signal: AbortSignal,
     work: (code: Visited) => T | Promise<T>,
-    isMuted = false
+    isMuted = false,
+    network?: Namespaces
   ): Promise<T> {
     const muted = isMuted && { log: this.#init.log.child({}, { level: 'silent' }), onException: undefined }
-    const [result] = await rehearse({ ...this.#forRehearsal(signal), ...muted }, [plan], work)
+    const [result] = await rehearse({ ...this.#forRehearsal(signal), ...muted }, [plan], work, network)
     return result as T
   }
 

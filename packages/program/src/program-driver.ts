@@ -40,6 +40,7 @@ import {
   type SwitchResult,
   type Visited
 } from '@instar/driver'
+import type { Namespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configOfProgram, Configs, type FacadeDescription } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
@@ -66,7 +67,13 @@ interface ModuleHost extends Driver {
   /** Makes calls wait if no process serves them. */
   hold(): void
   /** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */
-  visit<T>(plan: HostPlan, signal: AbortSignal, work: (code: Visited) => T | Promise<T>, isMuted?: boolean): Promise<T>
+  visit<T>(
+    plan: HostPlan,
+    signal: AbortSignal,
+    work: (code: Visited) => T | Promise<T>,
+    isMuted?: boolean,
+    network?: Namespaces
+  ): Promise<T>
 }
 
 export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {

@@ -14,6 +14,7 @@ export {
 export { type IdMap, idMapLines, idMax, type User } from './id-maps.js'
 export { type Command, Launcher } from './launcher.js'
 export { limitsSchema, type ProgramLimits } from './limits.js'
+export { findIsolationFailure } from './live-mounts.js'
 export type { RootLayers } from './holder-arguments.js'
 export type { Namespaces } from './namespaces.js'
 export type { DirectPort } from './pasta-arguments.js'

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { closeSync, mkdirSync, openSync, realpathSync, rmSync } from 'node:fs'
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, realpathSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { defined, InstarError, messageOf } from '@instar/core'
@@ -16,6 +16,7 @@ import { findPrivileges, type Privileges } from './privileges.js'
 import { findProcess, hasProcessTable, findOpenInodes } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
+import { lacksNamespaces } from './sandbox-arguments.js'
 import { describeSandbox, prepareService, startService } from './sandbox.js'
 import type { Sandbox, ServiceCommand } from './service-command.js'
 import type { ServiceProcess } from './service-process.js'
@@ -98,6 +99,7 @@ export class Launcher {
    * @throws InstarError ProcessNotStarted
    */
   async start(command: Command): Promise<RunningCommand> {
+    if (this.sandbox && lacksNamespaces(this.sandbox, command.reach)) return this.#startInNamespaces(command)
     const prepared = this.#tolerate('use the prepared sandbox', () => this.#beginPrepared(command))
     if (prepared !== undefined) return prepared
     const id = randomBytes(16).toString('hex')
@@ -110,8 +112,7 @@ export class Launcher {
       return this.#follow(id, started, command)
     } catch (cause) {
       this.#cleanUp(id)
-      const what = `The command ${command.argv[0] ?? ''} of version ${command.version} could not be started: ${messageOf(cause)}.`
-      throw new InstarError('ProcessNotStarted', command.redact?.(what) ?? what, { cause })
+      throw notStarted(command, cause)
     }
   }
 
@@ -204,6 +205,23 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
+  /** Gives a command namespaces that end with it. */
+  async #startInNamespaces(command: Command): Promise<RunningCommand> {
+    let namespaces: Namespaces | undefined
+    const afterwards = async (): Promise<void> => {
+      await namespaces?.close()
+      await command.afterwards?.()
+    }
+    try {
+      namespaces = await this.openNamespaces({ roots: new Map(), isVolatile: true })
+      if (existsSync('/etc/hosts')) namespaces.write('hosts', readFileSync('/etc/hosts', 'utf8'))
+      return await this.start({ ...command, reach: { ...command.reach, namespaces }, afterwards })
+    } catch (thrown) {
+      await namespaces?.close()
+      throw thrown instanceof InstarError ? thrown : notStarted(command, thrown)
+    }
+  }
+
   #beginPrepared(command: Command): RunningCommand | undefined {
     if (this.#prepared.size === 0 || this.sandbox === undefined || command.reach?.namespaces !== undefined)
       return undefined
@@ -268,6 +286,11 @@ export class Launcher {
       return undefined
     }
   }
+}
+
+function notStarted({ argv, version, redact }: Command, cause: unknown): InstarError {
+  const what = `The command ${argv[0] ?? ''} of version ${version} could not be started: ${messageOf(cause)}.`
+  return new InstarError('ProcessNotStarted', redact?.(what) ?? what, { cause })
 }
 
 function isWaiting(process: ServiceProcess): boolean {

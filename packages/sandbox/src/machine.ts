@@ -1,6 +1,16 @@
 // Reads the facts of this machine on which a sandbox depends. The builders of arguments get them as a parameter.
 
-import { closeSync, existsSync, lstatSync, openSync, readdirSync, readlinkSync, realpathSync, statSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  lstatSync,
+  openSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+  type Dirent
+} from 'node:fs'
 import { userInfo } from 'node:os'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { errorCodeOf } from '@instar/core'
@@ -13,10 +23,14 @@ export const thisMachine = {
   uid: () => process.getuid?.(),
   gid: () => process.getgid?.(),
   exists: (path: string) => existsSync(path),
-  isSocket: (path: string) => statSync(path).isSocket(),
+  targetOf: (link: string) => readlinkSync(link),
+  listNames: (folder: string) => listEntries(folder).map(each => each.name),
   realPath: (path: string) => realpathSync.native(path),
   findCrun: () => realpathSync(findExecutable('crun', systemPath()) ?? '/usr/bin/crun'),
   findBubblewrap,
+  kindOf,
+  listMounts,
+  libraryPaths,
   maybeFind,
   allPathsOf,
   homesOfUser,
@@ -49,9 +63,49 @@ function resolverPaths(): string[] {
   return [target, realpathSync(file)].map(path => (/^(\/var)?\/run\/.+\//.test(path) ? dirname(path) : path))
 }
 
-/** Lists the Unix sockets of the machine. They work without a network, and also on a read-only mount. */
+/** Lists the Unix sockets of the machine's network, and the sockets and named pipes in the system folders where servers keep files. */
 function socketPaths(): string[] {
-  return [...new Set(readProc('net/unix').match(/(?<= )\/.*/g))]
+  const search = (folder: string, depth: number): string[] =>
+    listEntries(folder).flatMap(entry => {
+      if (entry.isSocket() || entry.isFIFO()) return `${folder}/${entry.name}`
+      return depth > 1 && entry.isDirectory() ? search(`${folder}/${entry.name}`, depth - 1) : []
+    })
+  const bound = readProc('net/unix').match(/(?<= )\/.*/g) ?? []
+  return [...new Set([...bound, ...search('/etc', 4), ...search('/usr/local', 4)])]
+}
+
+/** Lists the shared libraries of this process. */
+function libraryPaths(): string[] {
+  return [...new Set(readProc('self/maps', 'utf8').match(/(?<= )\/.*\.so\b.*/g))]
+}
+
+function listEntries(folder: string): Dirent[] {
+  try {
+    return readdirSync(folder, { withFileTypes: true })
+  } catch {
+    // The service cannot list a folder that the peer cannot list.
+    return []
+  }
+}
+
+/** Follows no link. Sockets, named pipes and devices are `special`. */
+function kindOf(path: string): 'folder' | 'file' | 'link' | 'special' | undefined {
+  const found = unlessUnreachable(() => lstatSync(path))
+  if (found?.isSymbolicLink() === true) return 'link'
+  return found && (found.isDirectory() ? 'folder' : found.isFile() ? 'file' : 'special')
+}
+
+/** Lists the mounts. The last one that contains a path has its files. */
+function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', string>> {
+  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
+  const lines = readProc('self/mountinfo', 'utf8').matchAll(/^\d+ \d+ (\S+) (\S+) (\S+) .*? - (\S+)/gm)
+  const mounts = Array.from(lines, ([, disk = '', root = '', at = '', type = '']) => ({
+    disk,
+    type,
+    root: decode(root),
+    at: decode(at)
+  }))
+  return mounts.sort((a, b) => a.at.length - b.at.length)
 }
 
 /** Finds the entries of a folder that not all users may read. Keys and passphrase files are always among them. */
@@ -72,10 +126,8 @@ function privatePaths(folder: string, depth = 3): string[] {
 /** Lists the real path of a file or folder, and each further path that a bind mount gives it. */
 export function allPathsOf(path: string): string[] {
   const real = realPathOf(resolve(path))
-  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
-  const lines = readProc('self/mountinfo', 'utf8').matchAll(/^\d+ \d+ (\S+) (\S+) (\S+)/gm)
-  const mounts = Array.from(lines, ([, disk, root = '', at = '']) => ({ disk, root: decode(root), at: decode(at) }))
-  const own = mounts.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, real))
+  const mounts = listMounts()
+  const own = mounts.findLast(each => isInside(each.at, real))
   const onDisk = own ? join(own.root, relative(own.at, real)) : real
   const others = mounts.filter(each => each.disk === own?.disk && isInside(each.root, onDisk))
   return [...new Set([real, ...others.map(each => join(each.at, relative(each.root, onDisk)))])]
@@ -102,11 +154,15 @@ function findBubblewrap(): string[] {
 }
 
 function maybeFind(path: string): Array<{ path: string; isFolder: boolean }> {
+  return unlessUnreachable(() => [{ path: realpathSync.native(path), isFolder: statSync(path).isDirectory() }]) ?? []
+}
+
+function unlessUnreachable<T>(look: () => T): T | undefined {
   try {
-    return [{ path: realpathSync.native(path), isFolder: statSync(path).isDirectory() }]
+    return look()
   } catch (thrown) {
-    // A path that the peer cannot reach needs no cover.
-    if (['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP'].includes(errorCodeOf(thrown))) return []
+    // A path that the peer cannot reach needs neither a mount nor a cover.
+    if (['ENOENT', 'ENOTDIR', 'EACCES', 'ELOOP'].includes(errorCodeOf(thrown))) return undefined
     throw thrown
   }
 }

@@ -152,6 +152,11 @@ export class Namespaces {
     return join(this.#init.folder, 'roots', name, 'root')
   }
 
+  /** Returns a folder in which a command that has entered can create mount points. */
+  pathOfStage(): string {
+    return join(this.#init.folder, 'stage')
+  }
+
   /** Returns the peer's way to a path in the namespaces. */
   fromOutside(path: string): string {
     return `/proc/${this.#pid}/root${path}`

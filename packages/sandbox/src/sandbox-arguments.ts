@@ -7,11 +7,12 @@ import { systemPath } from './executables.js'
 import { runtimeFolder, toProcess, toRuntimeFiles } from './images/container-spec.js'
 import { rootPath, type ImageRoot } from './images/image-root.js'
 import { pinSubpaths } from './images/subpaths.js'
+import { toOverlayPrefix } from './live-mounts.js'
 import type { Machine } from './machine.js'
 import { networkFiles } from './namespaces.js'
 import { oneUserFilter, toImageOptions } from './one-user/faked-root.js'
 import { idVariable } from './process-tree.js'
-import { placeOf, toMountOptions, type View } from './sandbox-view.js'
+import { placeOf, sourceOf, toMountOptions, type View } from './sandbox-view.js'
 import type { Reach, Sandbox, ServiceCommand } from './service-command.js'
 import { inTerminal } from './terminal.js'
 
@@ -25,7 +26,8 @@ export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine):
   const secrets = [...machine.privatePaths('/etc'), ...machine.privatePaths('/usr/local')]
   return {
     bubblewrap: machine.findBubblewrap(),
-    read: [...machine.systemPaths(), ...installed, ...read],
+    system: [...machine.systemPaths(), ...installed],
+    read,
     write,
     granted: [...read, ...write],
     home: peer.home,
@@ -51,17 +53,27 @@ export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Mac
   const mounted: string[] = []
   const view = toView(sandbox, reach, machine)
   const inner = enterImage(command, sandbox, machine, view, statusAt + 1)
+  const overlaid: string[] = []
+  const overlay = (folder: string): string => {
+    invariant(namespaces !== undefined, 'a rehearsal reads live folders only in namespaces')
+    return `${namespaces.pathOfStage()}/${overlaid.push(folder) - 1}`
+  }
   const options = toArgs([
-    ...toMountOptions(view, machine, path => statusAt + inner.inputs.length + mounted.push(path)),
+    ...toMountOptions(view, machine, path => statusAt + inner.inputs.length + mounted.push(path), overlay),
     ...processOptions(command, sandbox, machine),
     ...inner.options,
     ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`],
     ...(isBlocked ? ['--block-fd', `${statusAt + inner.inputs.length + mounted.length + 1}`] : [])
   ])
+  const enter = namespaces && [
+    ...namespaces.prefix(container?.network),
+    ...toOverlayPrefix(namespaces.pathOfStage(), overlaid)
+  ]
   // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
-  const bubblewrap = [...(namespaces?.prefix(container?.network) ?? []), ...sandbox.bubblewrap]
+  const bubblewrap = [...(enter ?? []), ...sandbox.bubblewrap]
   const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
-  const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
+  const path = overlaid.length > 0 && { PATH: systemPath() }
+  const outer = { argv: words, cwd: '/', env: { ...path, [idVariable]: env[idVariable] } }
   return { outer, view, options, inputs: inner.inputs, mounted, argsAt, statusAt }
 }
 
@@ -149,7 +161,7 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
   const { home, hostile } = sandbox
   const present = (list: readonly string[]): string[] => list.filter(machine.exists)
   const view = {
-    read: [...present(sandbox.read), ...read],
+    read: [...present([...sandbox.system, ...sandbox.read]), ...read],
     // An earlier process of the service could have made any of these paths a link.
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
     // Crun refuses a machine that has cgroups of both versions, even if it uses none.
@@ -161,11 +173,15 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
   if (isRehearsal === true) {
     // The rehearsal's own folders hold the sockets through which the peer reaches it.
     const sockets = machine.socketPaths().filter(path => !write.some(each => isInside(placeOf(each), path)))
+    // Only namespaces can isolate a grant. Most hosts have none, and Node lets them read no grant anyway. But Node itself may lie in one.
+    const hasNode = (path: string) => machine.libraryPaths().some(each => isInside(machine.realPath(path), each))
+    const grants = present(sandbox.granted).filter(path => reach.namespaces !== undefined || hasNode(path))
     return {
       ...view,
-      read: [...present([...sandbox.read, ...sandbox.write]).filter(path => !machine.isSocket(path)), ...read],
+      read: [...present(sandbox.system), ...grants, ...read],
       temporary: [...view.temporary, home],
-      hide: [...view.hide, ...sockets]
+      live: [...(reach.live ?? []), ...(reach.namespaces === undefined ? [] : grants)],
+      sockets
     }
   }
   return {
@@ -175,11 +191,21 @@ export function toView(sandbox: Sandbox, reach: Reach, machine: Machine): View {
   }
 }
 
+/** Whether a command is a rehearsal that lacks the namespaces in which it can read live paths. */
+export function lacksNamespaces(
+  { granted }: Sandbox,
+  { isRehearsal, namespaces, read = [], live = [] }: Reach = {}
+): boolean {
+  const hasLivePaths = granted.length > 0 || read.some(each => live.includes(sourceOf(each)))
+  return isRehearsal === true && namespaces === undefined && hasLivePaths
+}
+
 /** Root keeps these capabilities, so that its program can use the files of other users and switch to them. None can change a mount. */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
 
 function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }: Sandbox, machine: Machine): string[] {
-  const { namespaces, image, hasNetwork = reach.isRehearsal !== true || namespaces !== undefined } = reach
+  const { namespaces, image } = reach
+  const hasNetwork = reach.isRehearsal !== true || namespaces !== undefined
   const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
   const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
   // These capabilities count only in the user namespace of the containers. Crun drops most of them before it starts the command.

@@ -3,6 +3,7 @@
 
 import { dirname, join, relative, resolve } from 'node:path'
 import { isInside } from '@instar/disk'
+import { toLiveParts, type LivePart } from './live-mounts.js'
 import type { Machine } from './machine.js'
 
 /** A path of the machine that appears in the sandbox, at the same path or at `to`. `from` must not lead through any link. */
@@ -20,6 +21,10 @@ export interface View {
   readonly hide: readonly string[]
   /** Folders in which a service can create links. No link below them decides what is mounted. */
   readonly hostile: readonly string[]
+  /** The sources in `read` whose sockets and named pipes must lead nowhere. */
+  readonly live?: readonly string[]
+  /** Sockets and named pipes that are covered if another mount shows them. */
+  readonly sockets?: readonly string[]
 }
 
 /** Returns the path at which a mount appears in the sandbox. */
@@ -27,25 +32,50 @@ export function placeOf(mount: Mount): string {
   return resolve(typeof mount === 'string' ? mount : mount.to)
 }
 
+/** Returns the path of a mount on the machine. */
+export function sourceOf(mount: Mount): string {
+  return typeof mount === 'string' ? mount : mount.from
+}
+
 interface Bind {
   readonly from: string
   readonly to: string
   readonly option: '--bind' | '--ro-bind'
+  readonly isLive?: boolean
 }
 
 /**
  * Returns the options of bubblewrap for a view.
  *
  * @param handOver takes a path that must be opened without links, and returns the number under which bubblewrap gets it
+ * @param overlay takes a live folder, and returns the path at which bubblewrap finds its overlay
  * @throws if a path is missing
  */
-export function toMountOptions(view: View, machine: Machine, handOver: (path: string) => number): string[] {
+export function toMountOptions(
+  view: View,
+  machine: Machine,
+  handOver: (path: string) => number,
+  overlay: (folder: string) => string
+): string[] {
   const binds = bindsOf(view, machine)
   const covers = coversOf(view, binds, machine)
+  const taken = new Set([...view.temporary, ...[...covers, ...binds, ...view.shared].map(each => each.to)])
+  const parts = binds.flatMap(each => (each.isLive ? toLiveParts(each, taken, machine) : []))
+  const toWords: Record<LivePart['kind'], (from: string) => string[]> = {
+    overlay: from => ['--ro-bind', overlay(from)],
+    bind: from => ['--ro-bind-fd', `${handOver(from)}`],
+    cover: () => ['--ro-bind', '/dev/null'],
+    link: target => ['--symlink', target],
+    rebuilt: () => ['--tmpfs']
+  }
+  const inMemory = [...covers.filter(each => each.isFolder), ...parts.filter(each => each.kind === 'rebuilt')]
   const steps = [
     ...view.temporary.map(to => ({ to, words: ['--perms', '1777', '--tmpfs'] })),
     ...covers.map(({ to, isFolder }) => ({ to, words: isFolder ? ['--tmpfs'] : ['--ro-bind', '/dev/null'] })),
-    ...binds.map(({ from, to, option }) => ({ to, words: [`${option}-fd`, `${handOver(from)}`] })),
+    ...parts.map(({ kind, from, to }) => ({ to, words: toWords[kind](from) })),
+    ...binds
+      .filter(each => !each.isLive)
+      .map(({ from, to, option }) => ({ to, words: [`${option}-fd`, `${handOver(from)}`] })),
     ...view.shared.map(({ from, to, option }) => ({ to, words: [option, from] }))
   ]
   return [
@@ -53,30 +83,31 @@ export function toMountOptions(view: View, machine: Machine, handOver: (path: st
     ...['--dev', '/dev', '--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys'],
     // Outer folders come first. `--dir` creates parents that all users can enter, because root's program may switch to another user.
     ...steps.sort((a, b) => a.to.length - b.to.length).flatMap(({ to, words }) => ['--dir', dirname(to), ...words, to]),
-    ...[...covers.filter(each => each.isFolder), { to: '/' }].flatMap(({ to }) => ['--remount-ro', to])
+    ...[...inMemory, { to: '/' }].flatMap(({ to }) => ['--remount-ro', to])
   ]
 }
 
-function bindsOf({ read, write, hostile }: View, machine: Machine): Bind[] {
+function bindsOf({ read, write, hostile, live = [] }: View, machine: Machine): Bind[] {
   const roots = hostile.filter(machine.exists).flatMap(each => [resolve(each), machine.realPath(each)])
   roots.sort((a, b) => a.length - b.length)
   const places = [...read, ...write].map(placeOf)
   const bind = (mount: Mount, option: Bind['option']): Bind[] => {
-    if (typeof mount !== 'string') return [{ ...mount, option }]
+    const isLive = option === '--ro-bind' && live.includes(sourceOf(mount))
+    if (typeof mount !== 'string') return [{ ...mount, option, isLive }]
     const path = resolve(mount)
     const trusted = roots.find(root => isInside(root, path)) ?? path
     const from = join(machine.realPath(trusted), relative(trusted, path))
-    if (from === path) return [{ from, to: path, option }]
+    if (from === path) return [{ from, to: path, option, isLive }]
     // The path leads through an operator's link. If the sandbox shows that link, its target is enough.
     const isShown = places.some(each => isInside(each, dirname(path)))
-    return (isShown ? [from] : [from, path]).map(to => ({ from, to, option }))
+    return (isShown ? [from] : [from, path]).map(to => ({ from, to, option, isLive }))
   }
   const all = [...read.flatMap(each => bind(each, '--ro-bind')), ...write.flatMap(each => bind(each, '--bind'))]
   return [...new Map(all.map(each => [each.to, each])).values()]
 }
 
 function coversOf(
-  { hide, temporary }: View,
+  { hide, temporary, sockets = [] }: View,
   binds: readonly Bind[],
   machine: Machine
 ): Array<{ to: string; isFolder: boolean }> {
@@ -86,6 +117,9 @@ function coversOf(
     // Below a temporary folder, a stray write beside the data would succeed and vanish.
     if (isFolder && temporary.some(each => isInside(each, path))) covers.set(path, true)
   }
+  for (const { path } of sockets.flatMap(machine.maybeFind).filter(each => !each.isFolder))
+    for (const { from, to, isLive } of binds)
+      if (!isLive && isInside(from, path)) covers.set(join(to, relative(from, path)), false)
   for (const to of [...temporary, ...binds.map(each => each.to)]) covers.delete(to)
   return [...covers].map(([to, isFolder]) => ({ to, isFolder }))
 }

@@ -7,13 +7,13 @@ import type { TerminalSize } from './terminal.js'
 
 /** What one process may use, besides the system, its home and the operator's grants. All mounted paths must exist. */
 export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary' | 'hide'>> {
-  /** A rehearsal gets an empty home, and cannot write to the operator's grants. */
+  /** A rehearsal gets an empty home. It can only read the operator's grants, and sees them only in namespaces. */
   readonly isRehearsal?: boolean
+  /** The sources in `read` that other processes use too. A rehearsal reaches no socket or named pipe there, or in a grant (R23). */
+  readonly live?: readonly string[]
   /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
   readonly isUnprivileged?: boolean
-  /** Default: true, except in a rehearsal. */
-  readonly hasNetwork?: boolean
-  /** Replaces the machine's network. */
+  /** Replaces the machine's network. A rehearsal has no other network. */
   readonly namespaces?: Namespaces | undefined
   /** Further roots of `namespaces`, each of which covers the mount at its path. */
   readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string }>
@@ -45,9 +45,11 @@ export interface ServiceCommand {
 export interface Sandbox extends Pick<View, 'hide' | 'hostile'> {
   /** The words that start bubblewrap. */
   readonly bubblewrap: readonly string[]
+  /** The folders of the system, of Node and of Instar, which every command can read. */
+  readonly system: readonly string[]
   readonly read: readonly string[]
   readonly write: readonly string[]
-  /** The paths among `read` and `write` that the operator has named. */
+  /** The paths of `read` and `write`, which the operator has named. */
   readonly granted: readonly string[]
   readonly home: string
 }

@@ -16,7 +16,15 @@ export function createMachine(facts: Partial<Machine> = {}): Machine {
     gid: () => 100,
     exists,
     realPath,
-    isSocket: path => path.endsWith('.sock'),
+    kindOf(path) {
+      if (!exists(path)) return undefined
+      if (path.endsWith('/link')) return 'link'
+      return path.endsWith('.sock') ? 'special' : path.includes('.') ? 'file' : 'folder'
+    },
+    targetOf: () => 'target',
+    listNames: () => [],
+    listMounts: () => [],
+    libraryPaths: () => [],
     maybeFind: path => (exists(path) ? [{ path: realPath(path), isFolder: !path.includes('.') }] : []),
     findCrun: () => '/bin/crun',
     findBubblewrap: () => ['/bin/bwrap'],

@@ -10,7 +10,8 @@ import { createMachine, image, toLines } from './fake-machine.js'
 
 const sandbox: Sandbox = {
   bubblewrap: ['setpriv', '--', '/bin/bwrap'],
-  read: ['/usr', '/photos', '/missing'],
+  system: ['/usr'],
+  read: ['/photos', '/missing'],
   write: ['/uploads', '/missing'],
   granted: ['/photos', '/uploads', '/missing'],
   home: '/peer/home',
@@ -21,6 +22,7 @@ const namespaces = {
   prefix: network => [network === 'machine' ? 'enter-mounts' : 'enter-all'],
   pathOfRoot: name => `/ns/${name}`,
   pathOfFile: name => `/ns/${name}`,
+  pathOfStage: () => '/ns/stage',
   fromOutside: path => `/proc/0/root${path}`
 } as Namespaces
 const container = { network: namespaces, files: {} }
@@ -40,7 +42,7 @@ describe('the sandbox of a peer', () => {
 
   it('shows only the system by default, and hides the peer, the home and private files', () => {
     expect(toSandbox(peer, {}, createMachine())).toEqual({
-      ...{ bubblewrap: ['/bin/bwrap'], read: ['/usr'], write: [], granted: [], home: peer.home },
+      ...{ bubblewrap: ['/bin/bwrap'], system: ['/usr'], read: [], write: [], granted: [], home: peer.home },
       hide: ['/peer', '/home/ada', '/etc/private', '/usr/local/private'],
       hostile: [peer.state, peer.scratch, peer.home]
     })
@@ -48,7 +50,7 @@ describe('the sandbox of a peer', () => {
 
   it('lets a service write only to the paths of sandbox.write, and distrusts their links', () => {
     expect(toSandbox(peer, { read: ['/a/'], write: ['/b'], installed: ['/instar'] }, createMachine())).toMatchObject({
-      ...{ read: ['/usr', '/instar', '/a'], write: ['/b'], granted: ['/a', '/b'] },
+      ...{ system: ['/usr', '/instar'], read: ['/a'], write: ['/b'], granted: ['/a', '/b'] },
       hostile: [peer.state, peer.scratch, peer.home, '/b']
     })
   })
@@ -73,16 +75,28 @@ describe('the view of a command', () => {
 
   it('has read-only grants, an empty home and only its own sockets in a rehearsal', () => {
     const machine = createMachine({ socketPaths: () => ['/run/db.sock', '/data/own.sock'] })
-    const reach = { isRehearsal: true, read: ['/code'], write: [{ from: '/copy', to: '/data' }, '/work'] }
-    expect(toView({ ...sandbox, write: ['/uploads', '/run/db.sock'] }, reach, machine)).toMatchObject({
-      read: ['/usr', '/photos', '/uploads', '/code'],
+    const reach = {
+      isRehearsal: true,
+      namespaces,
+      read: ['/code', '/kept'],
+      live: ['/kept'],
+      write: [{ from: '/copy', to: '/data' }, '/work']
+    }
+    expect(toView(sandbox, reach, machine)).toMatchObject({
+      read: ['/usr', '/photos', '/uploads', '/code', '/kept'],
       write: [
         { from: '/copy', to: '/data' },
         { from: '/work', to: '/work' }
       ],
       temporary: ['/tmp', '/var/tmp', '/peer/home'],
-      hide: ['/peer', '/run/db.sock']
+      live: ['/kept', '/photos', '/uploads'],
+      sockets: ['/run/db.sock']
     })
+  })
+
+  it('R23: has only the grants with libraries of Node in a rehearsal without namespaces', () => {
+    const machine = createMachine({ libraryPaths: () => ['/photos/libuv.so'] })
+    expect(toView(sandbox, { isRehearsal: true }, machine).read).toEqual(['/usr', '/photos'])
   })
 
   it.each<[string, Reach, Partial<Machine>, string[]]>([
@@ -142,7 +156,6 @@ describe('a command without an image', () => {
 
   it.each<[string, Reach, boolean]>([
     ['has a network by default', {}, true],
-    ['can give up its network', { hasNetwork: false }, false],
     ['has no network in a rehearsal', { isRehearsal: true }, false],
     ['keeps its private network in a rehearsal', { isRehearsal: true, namespaces }, true]
   ])('%s', (_, reach, hasNetwork) => {

@@ -6,7 +6,12 @@ import { createMachine, toLines } from './fake-machine.js'
 function build(parts: Partial<View>): string[] {
   const view = { read: [], write: [], shared: [], temporary: [], hide: [], hostile: [], ...parts }
   const paths: string[] = []
-  const words = toMountOptions(view, createMachine(), path => paths.push(path))
+  const words = toMountOptions(
+    view,
+    createMachine(),
+    path => paths.push(path),
+    folder => `overlay:${folder}`
+  )
   return toLines(words.map((word, i) => (words[i - 1]?.endsWith('-fd') ? `${paths[Number(word) - 1]}` : word)))
 }
 
@@ -22,6 +27,16 @@ it.each<[string, Partial<View>, string[]]>([
   ['a readable path stays read-only at another place', { read: [{ from: '/a', to: '/b' }] }, ['--ro-bind-fd /a /b']],
   ['a path in both lists is mounted once, and writable', { read: ['/a'], write: ['/a/'] }, ['--bind-fd /a /a']],
   ['a shared mount keeps its option', { shared: [{ from: '/a', to: '/b', option: '--ro-bind' }] }, ['--ro-bind /a /b']],
+  [
+    'R23: a live folder needs no covers',
+    { read: ['/a'], live: ['/a'], sockets: ['/a/b.sock'] },
+    ['--ro-bind overlay:/a /a']
+  ],
+  [
+    'R23: a socket in another folder is covered',
+    { read: ['/a'], sockets: ['/a/b.sock'] },
+    ['--ro-bind-fd /a /a', '--ro-bind /dev/null /a/b.sock']
+  ],
   ['outer folders come first', { read: ['/a/b'], write: ['/a'] }, ['--bind-fd /a /a', '--ro-bind-fd /a/b /a/b']],
   [
     "an operator's link appears at both paths",

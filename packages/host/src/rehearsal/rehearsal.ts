@@ -10,6 +10,7 @@ import {
   type StateRehearsal,
   type StateRehearsalResult
 } from '@instar/driver'
+import type { Namespaces } from '@instar/sandbox'
 import type { CopiedState, CopyOptions, ReplayedEntries, SampleLimits } from '@instar/simulator-runtime/host'
 import { confinement } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
@@ -23,22 +24,24 @@ export type RehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' | 's
 
 /**
  * Tries new code before the peer uses it (§2). For each plan, a new process imports all modules, opens a temporary state, runs the
- * transforms, and closes the state. All plans share one state, which starts empty. The process cannot read the peer's data, and has no
- * network unless its plan has a port. Code that throws, exits, loops or fills the memory fails here, and no call is affected (P2).
+ * transforms, and closes the state. All plans share one state, which starts empty. The process cannot read the peer's data, and never has
+ * the machine's network. Code that throws, exits, loops or fills the memory fails here, and no call is affected (P2).
  *
  * @param work runs while the state is open
+ * @param network a private network in which the port of the plans leads to a rehearsed program
  * @throws InstarError
  */
 export async function rehearse<T>(
   { scratch, ...init }: RehearsalInit,
   plans: readonly HostPlan[],
-  work: (code: Visited) => T | Promise<T>
+  work: (code: Visited) => T | Promise<T>,
+  network?: Namespaces
 ): Promise<T[]> {
   const results: T[] = []
   const folder = await scratch.make('rehearsal-')
   try {
     for (const plan of plans) {
-      const host = await startRehearsalHost({ ...init, plan }, folder)
+      const host = await startRehearsalHost({ ...init, plan }, folder, {}, network)
       try {
         await host.load(init.signal)
         await host.open({ signal: init.signal })
@@ -61,7 +64,8 @@ export async function rehearse<T>(
 async function startRehearsalHost(
   init: Omit<HostProcessInit, 'stateDirectory' | 'scratch' | 'reach'>,
   folder: string,
-  kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {}
+  kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {},
+  namespaces?: Namespaces
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
   const plans = [init.plan, kind.back, kind.running].filter(each => each !== undefined)
@@ -76,7 +80,7 @@ async function startRehearsalHost(
       read: readable,
       write: [{ from: folder, to: folder }],
       isRehearsal: true,
-      hasNetwork: init.plan.object.port !== undefined
+      namespaces
     },
     scratch: { ...kind, execArgv: confinement(readable, [folder]) }
   })

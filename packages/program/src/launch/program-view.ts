@@ -69,16 +69,18 @@ export async function viewOfProgram(
     const mounts = copy === undefined ? outside : write
     mounts.push({ from: copy ?? path, to: path })
   }
+  const live = folders.map(each => each.path)
   const own = furtherMountsOf(place).map((each, i) => {
     const to = root === undefined ? each.to : `/instar/mounts/${i}`
     ;(each.isWritable ? outside : read).push({ from: realpathSync.native(each.from), to })
+    live.push(realpathSync.native(each.from))
     return { from: to, to: each.to }
   })
   const snapshots = [data, ...folders.map(each => each.path)]
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
   const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))
-  const reach = { read, write, overlays, hide: snapshots }
+  const reach = { read, write, live, overlays, hide: snapshots }
   const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
   if (root === undefined) return view
   const { container, uid = 0, gid = 0 } = place.process.image ?? {}

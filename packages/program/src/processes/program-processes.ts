@@ -237,11 +237,6 @@ export class ProgramProcesses {
     for (const command of this.#commands()) command.resume()
   }
 
-  /** Drops all further output of the running processes. */
-  mute(): void {
-    for (const { command } of this.#ordered()) command.output.mute()
-  }
-
   get isSuspended(): boolean {
     return this.#ordered().some(each => each.command.isSuspended)
   }

@@ -2,10 +2,12 @@
 // Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
 
 import { existsSync } from 'node:fs'
+import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import {
   closing,
   defined,
+  errorCodeOf,
   grantsOf,
   InstarError,
   invariant,
@@ -33,7 +35,7 @@ import {
   type StateRehearsalResult,
   type Visited
 } from '@instar/driver'
-import { createRedaction, type RootLayers } from '@instar/sandbox'
+import { createRedaction, type Namespaces, type RootLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
@@ -52,6 +54,10 @@ import { decideOverlap } from '../switch/overlap.js'
 import { directoriesOf } from '../launch/job.js'
 import { assertNetworkPossible } from '../network/program-network.js'
 import { databasesOf, ProgramRunner, withPort } from '../processes/program-runner.js'
+import { loopback } from '../network/ports.js'
+import { listenInside } from '../network/relays.js'
+import { estimateSocketNeed, findObstacleToIsolation, listLivePaths } from './live-paths.js'
+import { createMutingLauncher, type MutingLauncher } from './muting-launcher.js'
 import { createRehearsalEnvironment } from './rehearsal-environment.js'
 import { copyFiles } from './rehearsal-files.js'
 import type { ReplayTarget, SampledRead } from '../replay/answer.js'
@@ -74,7 +80,8 @@ interface ProgramRehearsal extends StateRehearsal {
     plan: HostPlan,
     signal: AbortSignal,
     work: (code: Visited) => Promise<T>,
-    isMuted: boolean
+    isMuted: boolean,
+    network: Namespaces
   ) => Promise<T>
   /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
@@ -84,6 +91,7 @@ interface ProgramRehearsal extends StateRehearsal {
 interface OnCopy extends ProgramRehearsal, CopiedData {
   readonly serving: Served
   readonly overlays: Map<string, RootLayers> | undefined
+  readonly launcher: MutingLauncher
 }
 
 type Outcome = Partial<StateRehearsalReport>
@@ -156,14 +164,17 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
   const result = await rehearseOnCopy({ scratch, others, log }, init, (folder, signal) => {
     if (serving === undefined) throw notRunning()
     const copy: CopiedData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
-    return rehearseIn({ ...init, serving, signal, overlays, ...copy }).finally(() => discardDatabaseCopies(copy))
+    const launcher = createMutingLauncher(runner.place.launcher)
+    return rehearseIn({ ...init, serving, signal, overlays, launcher, ...copy }).finally(() =>
+      discardDatabaseCopies(copy)
+    )
   })
   await volumes?.discardCopy().catch((err: unknown) => log.warn({ err }, 'could not delete the volumes of a rehearsal'))
   return result
 }
 
 function runnerOn(init: OnCopy, isQuiet = false): ProgramRunner {
-  const environment = createRehearsalEnvironment(init.runner.place, init)
+  const environment = createRehearsalEnvironment({ ...init.runner.place, launcher: init.launcher }, init)
   return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
 }
 
@@ -206,7 +217,7 @@ async function copyData(init: OnCopy) {
   const copied = await copyFolders(init)
   const torn = 'a consistent copy of the files would suspend the running program for too long'
   // A dump shows the moment of its start, so the rows are only a little newer than the files.
-  const obstacle = copied.isTorn ? torn : obstacleToCopy(init)
+  const obstacle = copied.isTorn ? torn : await findObstacleToCopy(init)
   return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
 }
 
@@ -227,7 +238,9 @@ async function copyFolders(init: OnCopy) {
 /** Replaces the copy by a fresh one, and returns its obstacle. */
 async function copyAgain(init: OnCopy): Promise<string | undefined> {
   await noLinks.remove(init.stateDirectory)
-  return (await copyData(init)).obstacle
+  const { obstacle } = await copyData(init)
+  init.launcher.unmute()
+  return obstacle
 }
 
 /** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
@@ -240,13 +253,14 @@ function notRunning(): InstarError {
 }
 
 /** Says why a second instance of the program could cause harm. */
-function obstacleToCopy({ plan, back, runner, values }: OnCopy): string | undefined {
+async function findObstacleToCopy(init: OnCopy): Promise<string | undefined> {
+  const { plan, back, runner, values } = init
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))
     return 'the author does not allow a second instance of the program'
-  return runner.place.launcher.sandbox === undefined
-    ? 'this peer has no sandbox'
-    : obstacleToDatabases(programs, values)
+  if (runner.place.launcher.sandbox === undefined) return 'this peer has no sandbox'
+  const job = jobOf(init, plan.object)
+  return obstacleToDatabases(programs, values) ?? findObstacleToIsolation(job, listLivePaths(job, programs))
 }
 
 /** Sends the sample to the running release on the copy. */
@@ -276,7 +290,7 @@ async function learn(init: OnCopy): Promise<Learned> {
 
 /** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
 async function withTarget<T>(
-  { visit, signal }: OnCopy,
+  { visit, signal, launcher }: OnCopy,
   { started }: ProgramRunner,
   plan: HostPlan,
   reads: readonly SampledRead[],
@@ -289,12 +303,37 @@ async function withTarget<T>(
     const endpoint = processes.endpoints.find(each => each.name === name)
     return endpoint && processes.network?.connect(endpoint)
   }
-  if (reads.length > 0) processes.mute()
+  if (reads.length > 0) launcher.mute()
   if (!needsHost) return work({ connect })
   let working: Promise<T> | undefined
-  const visiting = visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0)
+  const visiting = withNetworkTo(launcher, started.port, network =>
+    visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0, network)
+  )
   // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
   return visiting.catch(() => working ?? visiting)
+}
+
+/** Gives `work` a private network that reaches only one port of the machine's loopback (R23). @throws InstarError ProcessNotStarted */
+async function withNetworkTo<T>(
+  launcher: MutingLauncher,
+  port: number | undefined,
+  work: (network: Namespaces) => Promise<T>
+): Promise<T> {
+  const fail = (cause: unknown): never => {
+    throw new InstarError('ProcessNotStarted', `The translators get no private network: ${messageOf(cause)}.`, {
+      cause
+    })
+  }
+  const network = await launcher.openNamespaces({ roots: new Map(), isVolatile: true }).catch(fail)
+  try {
+    network.write('hosts', `${loopback} localhost\n`)
+    if (port === undefined) return await work(network)
+    const address = { host: loopback, port }
+    const door = await listenInside(network, address, async () => createConnection(address)).catch(fail)
+    return await work(network).finally(() => door.close())
+  } finally {
+    await network.close()
+  }
 }
 
 /** A failure that may not be the new version's fault is inconclusive. */
@@ -312,24 +351,39 @@ async function upgradeUnlessInconclusive(
       assertCopied(await copyAgain(init))
       return upgradeUnlessInconclusive(init, baselines, false)
     }
-    const inconclusive = (doubt: InconclusiveRehearsal, words: string, cause: string): Outcome => ({
-      skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
-      doubt
-    })
-    const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init)
-    if (skipped !== undefined) return { skipped }
-    const failure = await failureOfRunning(init)
-    // If the running release starts without its grants, only a new grant can explain the failure.
-    const spared = failure === undefined ? grantsOf(init.serving.plan.object.program) : []
-    if (grantsOf(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
-      return { skipped: "the new version does not start without the machine's network or devices" }
-    if (failure !== undefined)
-      return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
-    // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
-    if (!/read-only file system/i.test(messageOf(thrown))) throw thrown
-    const words = 'the new version cannot write outside its data folder in isolation'
-    return inconclusive('writesOutside', words, messageOf(thrown))
+    if (!init.launcher.isMuted()) return excuseFailure(init, thrown)
+    // A failure after the replay has no output (R23). A run without the replay shows its cause, such as a full disk.
+    assertCopied(await copyAgain(init))
+    const outcome = await upgradeUnlessInconclusive(init, [], false)
+    if (outcome.skipped === undefined) throw thrown
+    return outcome
   }
+}
+
+/** Returns a skipped or inconclusive rehearsal if the isolation can explain a failure of the new version. @throws that failure otherwise */
+async function excuseFailure(init: OnCopy, thrown: unknown): Promise<Outcome> {
+  const [job, message] = [jobOf(init, init.plan.object), messageOf(thrown)]
+  const inconclusive = (doubt: InconclusiveRehearsal, words: string, cause: string): Outcome => ({
+    skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
+    doubt
+  })
+  const skipped = await renewDatabaseCopies(job, init)
+  if (skipped !== undefined) return { skipped }
+  const failure = await failureOfRunning(init)
+  // If the running release starts without its grants, only a new grant can explain the failure.
+  const spared = failure === undefined ? grantsOf(init.serving.plan.object.program) : []
+  if (grantsOf(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
+    return { skipped: "the new version does not start without the machine's network or devices" }
+  if (failure !== undefined)
+    return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
+  // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
+  if (/read-only file system/i.test(message))
+    return inconclusive('writesOutside', 'the new version cannot write outside its data folder in isolation', message)
+  const isTimeout = errorCodeOf(thrown) === 'TransformTimeout'
+  const need = await estimateSocketNeed(listLivePaths(job, programsOfPlan(init.plan)), { message, isTimeout })
+  if (need === 'none') throw thrown
+  const words = "the new version fails without the machine's sockets and named pipes"
+  return need === 'likely' ? { skipped: words } : inconclusive('writesOutside', words, message)
 }
 
 async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {

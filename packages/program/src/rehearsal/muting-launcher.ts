@@ -1,0 +1,45 @@
+import type { RunningCommand } from '@instar/sandbox'
+import type { Environment } from '../launch/environment.js'
+
+type Launcher = Environment['launcher']
+
+/**
+ * Starts all commands on a rehearsal's copy. A program can store replayed credentials there, and any later command can print them. So the
+ * copy is muted as a whole (R23).
+ */
+export interface MutingLauncher extends Launcher {
+  /** Drops all further output of the running commands, and all output of later ones. No log, exit or error then quotes it. */
+  mute(): void
+  /** Lets later commands have output again. Call it only after the files and the databases of the copy are replaced. */
+  unmute(): void
+  isMuted(): boolean
+}
+
+/** Wraps the peer's launcher. Its other commands keep their output. */
+export function createMutingLauncher(launcher: Launcher): MutingLauncher {
+  const running = new Set<RunningCommand>()
+  let isMuted = false
+  return {
+    sandbox: launcher.sandbox,
+    prepare: command => launcher.prepare(command),
+    discardPrepared: () => launcher.discardPrepared(),
+    openFiles: () => launcher.openFiles(),
+    openNamespaces: init => launcher.openNamespaces(init),
+    async start(command) {
+      const started = await launcher.start(command)
+      // The first output arrives in a later turn of the event loop.
+      if (isMuted) started.output.mute()
+      running.add(started)
+      void started.exited.then(() => running.delete(started))
+      return started
+    },
+    mute() {
+      isMuted = true
+      for (const each of running) each.output.mute()
+    },
+    unmute() {
+      isMuted = false
+    },
+    isMuted: () => isMuted
+  }
+}
