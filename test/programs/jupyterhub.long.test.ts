@@ -59,7 +59,8 @@ test(
     await api('users/bob', 'POST')
     expect(await hub()).toEqual(['4.1.6', 'ada', 'bob'])
     const newColumn = 'managed_by_auth'
-    expect(server.textOfDump((await peer.status()).setAside![0]!.path)).toContain(newColumn)
+    const dump = (await peer.status()).setAside!.find(each => each.path.endsWith('.dump'))!
+    expect(server.textOfDump(dump.path)).toContain(newColumn)
     expect(server.contents('hub')).not.toContain(newColumn)
 
     await writeFile(start, script)

@@ -531,7 +531,7 @@ export class ProgramDriver implements Driver {
     const place = { ...this.#place(), plan: last.plan, signal: this.#stopping.signal, onRecord }
     await host.close()
     try {
-      await closing(await StateRecord.open(place), record => oldStates.releaseStates(record, stay))
+      await closing(await StateRecord.open(place), record => oldStates.releaseStates(last.program.job, record, stay))
     } finally {
       await this.#release(last.plan, (this.#last ?? last).meta).catch((thrown: unknown) =>
         this.#end({ cause: messageOf(thrown) })

@@ -47,7 +47,15 @@ export { rollbackTestFailed } from './rehearse/run-back.js'
 export { damagedState, machineFaultIn, openDatabase, stateError, unbuildable } from './state/database.js'
 export { markDirectory, readStateMeta, type StoredMeta } from './state/meta.js'
 export { Pace, restFactor } from './state/pace.js'
-export { dueToSetAside, listSetAside, makeAsidePath, setAside, unmarkUnique, type SetAside } from './state/set-aside.js'
+export {
+  dueToSetAside,
+  listSetAside,
+  makeAsidePath,
+  markUnique,
+  setAside,
+  unmarkUnique,
+  type SetAside
+} from './state/set-aside.js'
 export { oldStates } from './state/size-of-state.js'
 export { spacesOf } from './state/spaces.js'
 export { askGrpcHealth, callUnary, sessionMegabytesMax, startGrpcSession } from './call/grpc-client.js'

@@ -1,8 +1,10 @@
 import { statSync, type PathLike } from 'node:fs'
 import { open, opendir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { closing } from '@instar/core'
-import { fileHelper } from '@instar/disk'
+import { fileHelper, noLinks } from '@instar/disk'
+import { DirectoryScan, fromText, toBytes, type Entry } from './scan-directory.js'
 
 const chunkBytes = 512 * 1024
 
@@ -17,6 +19,37 @@ export async function countDifferences(one: string, other: string, signal: Abort
     if (kind === undefined || kind !== b.get(path) || !(await isSame(kind, join(one, path), join(other, path)))) count++
   }
   return count
+}
+
+/** Whether two folders surely have the same entries, with the same contents, owners and modes. It follows no link, and never rejects. */
+export async function hasSameFiles(one: string, other: string, signal: AbortSignal): Promise<boolean> {
+  const rest = (): Promise<void> => nextTurn(undefined, { signal })
+  const onError = (error: unknown): never => {
+    throw error
+  }
+  const scan = (folder: string) =>
+    new DirectoryScan({ from: fromText(folder), isLive: false, openFiles: undefined, rest, onError }).next(true)
+  try {
+    if (fileHelper) return await fileHelper.call('hasSameFiles', one, other, signal)
+    const [left, right] = [await scan(one), await scan(other)]
+    if (left.size !== right.size || [...left.values()].some(each => !looksSame(each, right.get(each.path))))
+      return false
+    for (const { path, stats, mark } of left.values()) {
+      // A shared file has the same mark on both sides.
+      if (!stats.isFile() || mark === right.get(path)?.mark) continue
+      const [a, b] = [toBytes(fromText(one) + path), toBytes(fromText(other) + path)]
+      if (!(await noLinks.on(a, first => noLinks.on(b, second => hasSameContent(first, second, rest))))) return false
+    }
+    return true
+  } catch {
+    // The caller then keeps both folders.
+    return false
+  }
+}
+
+function looksSame({ stats, mark }: Entry, other: Entry | undefined): boolean {
+  if (!stats.isFile()) return mark === other?.mark
+  return (['mode', 'size', 'uid', 'gid'] as const).every(field => stats[field] === other?.stats[field])
 }
 
 type Kind = 'file' | 'folder' | 'link' | 'special'

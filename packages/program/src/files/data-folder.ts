@@ -12,6 +12,7 @@ import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { fileHelper, isInside, noLinks, sizeOfFolder, sizeWithin } from '@instar/disk'
 import { copyAccess } from './attributes.js'
+import { hasSameFiles } from './compare-folders.js'
 import { DirectoryCopy, type CopiedRounds, type DirectoryCopyInit } from './copy-directory.js'
 import {
   directoryOf,
@@ -37,6 +38,8 @@ export interface Occupation {
   readonly space: string
   /** The states that are still needed. The previous occupant's files are deleted unless it is one of them. Default: all states. */
   readonly keep?: readonly string[] | undefined
+  /** The states of failed attempts. The files of such an occupant are not needed if they equal those of `space`. */
+  readonly failed?: readonly string[] | undefined
 }
 
 interface Prepared {
@@ -57,8 +60,9 @@ export function isOccupant(stateDirectory: string, space: string): boolean {
 }
 
 /** Brings a state's files into the data folder. If the state has no files, the folder becomes empty. @throws InstarError StateDamaged */
-export async function occupy(stateDirectory: string, { space, keep }: Occupation, signal: AbortSignal): Promise<void> {
-  if (fileHelper) return fileHelper.call('occupy', stateDirectory, { space, keep }, signal)
+export async function occupy(stateDirectory: string, occupation: Occupation, signal: AbortSignal): Promise<void> {
+  if (fileHelper) return fileHelper.call('occupy', stateDirectory, occupation, signal)
+  const { space, keep, failed = [] } = occupation
   const interrupted = findOccupant(stateDirectory)
   if (interrupted?.phase === 'in' || interrupted?.phase === 'out') await move(stateDirectory, interrupted, signal)
   else if (interrupted && interrupted.phase !== 'at') await continueSwap(stateDirectory, interrupted, signal)
@@ -68,14 +72,17 @@ export async function occupy(stateDirectory: string, { space, keep }: Occupation
   if (before === space) return
   const data = dataFolderOf(stateDirectory)
   const hasFiles = (await findDirectory(stateDirectory, space)) !== undefined
-  const swap = hasFiles ? await swapFor(stateDirectory, space, signal) : undefined
   const isUnneeded = before !== undefined && hasFiles && keep?.includes(before) === false
-  if (before !== undefined && swap?.isNeeded) return swap.finish(isUnneeded ? undefined : before, signal)
-  if (isUnneeded) {
+  const hasFailed = before !== undefined && hasFiles && failed.includes(before)
+  const swap = hasFiles ? await swapFor(stateDirectory, space, before !== undefined && !isUnneeded, signal) : undefined
+  if (before !== undefined && swap?.isNeeded) return swap.finish(isUnneeded ? undefined : before, signal, hasFailed)
+  if (isUnneeded || (hasFailed && (await hasSameFiles(data, directoryOf(stateDirectory, space), signal)))) {
     // Delete first, because a failed migration may have filled the disk.
     for (const name of await entriesOf(data)) await noLinks.remove(inside(data, name))
     await noLinks.sync(data)
   } else if (before !== undefined) {
+    // On a full disk, the new folder needs the reserved room.
+    await reserveRoomForSwap(stateDirectory, 0)
     await makeDirectory(stateDirectory, before)
     await move(stateDirectory, { phase: 'out', space: before }, signal)
   }
@@ -112,11 +119,16 @@ export async function prepareReturn(
   prepared.set(stateDirectory, { swap, atMs: performance.now() })
 }
 
-async function swapFor(stateDirectory: string, space: string, signal: AbortSignal): Promise<SnapshotSwap> {
+async function swapFor(
+  stateDirectory: string,
+  space: string,
+  savesRoom: boolean,
+  signal: AbortSignal
+): Promise<SnapshotSwap> {
   const { swap } = takePrepared(stateDirectory) ?? {}
   if (swap?.space === space) return swap
   await discardSnapshot(stateDirectory)
-  return new SnapshotSwap(stateDirectory, space, signal).open()
+  return new SnapshotSwap(stateDirectory, space, signal).open(savesRoom)
 }
 
 /**

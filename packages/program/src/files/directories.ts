@@ -6,7 +6,6 @@ import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { fileHelper, noLinks } from '@instar/disk'
-import { makeAsidePath } from '@instar/simulator-runtime/host'
 import { claimName, dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
 
 const folder = 'files'
@@ -31,7 +30,7 @@ export function isOfService(name: string): boolean {
 }
 
 /** Whether the peer's user may not list a folder. */
-export function isClosed(path: string): boolean {
+export function isClosed(path: string | Buffer): boolean {
   try {
     accessSync(path, constants.R_OK | constants.X_OK)
     return false
@@ -136,16 +135,6 @@ export async function entriesOf(path: string | Buffer): Promise<Buffer[]> {
 /** Returns the path of an entry of a directory. */
 export function inside(path: string | Buffer, name: Buffer): Buffer {
   return Buffer.concat([Buffer.from(path), Buffer.from('/'), name])
-}
-
-/** Moves the files of a state to the folder that only the operator empties. It is safe to repeat. */
-export async function setFilesAside(stateDirectory: string, space: string, version: number): Promise<void> {
-  const files = await findDirectory(stateDirectory, space)
-  if (files === undefined) return
-  invariant(files !== dataFolderOf(stateDirectory), 'the state in the data folder is in use')
-  const path = await makeAsidePath(storeOf(stateDirectory), space, version)
-  await noLinks.rename(files, path)
-  await noLinks.sync(dirname(path))
 }
 
 /** Renames an entry. Returns false if the target is on another file system. */

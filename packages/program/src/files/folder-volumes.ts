@@ -16,6 +16,7 @@ import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
 import { isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listSetAside, type SetAside } from '@instar/simulator-runtime/host'
+import { setFilesAsideOnce } from './aside.js'
 import { bind, boundFolders, dataFolderOf, findBinding, mountPointOf, storeOf } from './binding.js'
 import {
   discardSnapshot,
@@ -170,12 +171,13 @@ export class FolderVolumes {
   }
 
   /** Gives each volume its snapshot of a state, if it has one. No command may run. */
-  async restore({ space, keep }: Occupation, signal: AbortSignal): Promise<void> {
+  async restore({ space, keep, failed = [] }: Occupation, signal: AbortSignal): Promise<void> {
     const names = this.#names().filter(each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space))
     const stepOf = (name: string) => async () => {
       await this.#settle(name)
       const directory = this.directoryOf(name)
-      await occupy(directory, { space, keep: ownerOf(directory) === undefined ? undefined : keep }, signal)
+      const isRecorded = findWriter(findOccupant(directory)?.space ?? '') === undefined
+      await occupy(directory, isRecorded ? { space, keep, failed } : { space }, signal)
     }
     await occupyAll(names.map(stepOf))
   }
@@ -240,23 +242,35 @@ export class FolderVolumes {
     for (const name of this.#names()) await noLinks.remove(dirname(this.#copyOf(name)))
   }
 
-  /** Deletes each snapshot, or sets it aside, if the host has done so with the data folder's snapshot of that state. */
-  async tidy(): Promise<void> {
+  /** Sets aside the files that the volumes and roots have of a state which is out of use. */
+  async setAside(space: string, version: number, signal: AbortSignal): Promise<void> {
+    for (const name of this.#names()) {
+      const directory = this.directoryOf(name)
+      const isInFolder = findOccupant(directory)?.space === space
+      if (isInFolder && (!isRoot(name) || this.#inUse.includes(name))) continue
+      if (isInFolder) await occupy(directory, { space: 'none' }, signal)
+      await setFilesAsideOnce(directory, space, version, signal)
+    }
+  }
+
+  /**
+   * Deletes each snapshot, or sets it aside, if the peer has done so with the data folder's snapshot of that state.
+   *
+   * @param named the states in the record, whose snapshots stay in any case
+   */
+  async tidy(
+    named: ReadonlySet<string> = new Set(),
+    signal: AbortSignal = new AbortController().signal
+  ): Promise<void> {
     const { state } = this.#paths
     const ended = [...(await this.#endRoots()), ...this.#outdatedRoots()]
     for (const directory of this.#names().map(name => this.#realOf(name))) {
-      const store = storeOf(directory)
-      for (const space of noLinks.list(join(store, 'files'))) {
-        if (findOccupant(directory)?.space === space || mayHaveFiles(state, space)) continue
-        const version = space.startsWith(loose)
-          ? space.split('.')[1]
-          : listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
+      for (const space of noLinks.list(join(storeOf(directory), 'files'))) {
+        if (findOccupant(directory)?.space === space || named.has(space) || mayHaveFiles(state, space)) continue
+        const version =
+          findWriter(space) ?? listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
         if (version === undefined) await deleteSnapshot(directory, directoryOf(directory, space))
-        else {
-          await noLinks.makeFolder(join(store, 'aside'))
-          await noLinks.rename(directoryOf(directory, space), join(store, 'aside', `version-${version}.${space}`))
-          for (const path of [join(store, 'aside'), store]) await noLinks.sync(path)
-        }
+        else await setFilesAsideOnce(directory, space, version, signal)
       }
     }
     for (const directory of ended)
@@ -402,6 +416,12 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
 function ownerOf(directory: string): string | undefined {
   const space = findOccupant(directory)?.space
   return space?.startsWith(loose) === true ? undefined : space
+}
+
+/** Returns the version in the name of files that the record does not know: loose ones, or the root of a start beside another release. */
+function findWriter(space: string): number | undefined {
+  const version = /^(?:loose|beside)\.(\d+)\./.exec(space)?.[1]
+  return version === undefined ? undefined : Number(version)
 }
 
 async function loosen(directory: string, version: number): Promise<void> {

@@ -67,6 +67,7 @@ export class SnapshotSwap {
   #kept: Entries = new Map()
   #names: ReadonlyMap<number, Entry[]> = new Map()
   #signal: AbortSignal
+  #readsAll = false
 
   constructor(directory: string, space: string, signal: AbortSignal, openFiles?: OpenFiles) {
     this.space = space
@@ -78,8 +79,14 @@ export class SnapshotSwap {
     this.#scan = new DirectoryScan({ from: this.#data, isLive: true, openFiles, enters, rest: this.#rest, onError })
   }
 
-  /** Reads the snapshot. Call it first. */
-  async open(): Promise<this> {
+  /**
+   * Reads the snapshot. Call it first.
+   *
+   * @param savesRoom compares contents if a crash has lost the fingerprints. Otherwise each interrupted attempt would leave a whole copy
+   * of the data, which the next snapshot cannot share (R24)
+   */
+  async open(savesRoom = false): Promise<this> {
+    this.#readsAll = savesRoom && !this.#base.hasFingerprints
     const init = { from: this.#base.path, isLive: false, openFiles: undefined, rest: this.#rest, onError }
     this.#kept = await new DirectoryScan({ ...init, enters: () => true }).next(true)
     this.#names = namesByInode(this.#kept)
@@ -90,7 +97,7 @@ export class SnapshotSwap {
   get isNeeded(): boolean {
     const all = [...this.#kept.values()]
     const isLarge = all.length > large.entries || all.reduce((sum, each) => sum + each.stats.size, 0) > large.bytes
-    return (isLarge && this.#base.hasFingerprints) || all.some(each => this.#isShared(each))
+    return (isLarge && (this.#base.hasFingerprints || this.#readsAll)) || all.some(each => this.#isShared(each))
   }
 
   /** Does most of the work while the service runs. @throws InstarError DiskFull */
@@ -100,11 +107,18 @@ export class SnapshotSwap {
     await reserveRoomForSwap(this.#directory, 2 * roomOf(differences) + JSON.stringify(differences).length)
   }
 
-  /** Makes the swap. @param before the state in the data folder, if it is still needed @throws InstarError DiskFull */
-  async finish(before: string | undefined, signal: AbortSignal): Promise<void> {
+  /**
+   * Makes the swap.
+   *
+   * @param before the state in the data folder, if it is still needed
+   * @param isOnlyForChanges whether that state is needed only if it differs from the snapshot
+   * @throws InstarError DiskFull
+   */
+  async finish(before: string | undefined, signal: AbortSignal, isOnlyForChanges = false): Promise<void> {
     this.#signal = signal
     const [directory, move, differences] = [this.#directory, randomBytes(8).toString('hex'), await this.#compare(true)]
-    const [work, to] = [workFolderOf(directory), before ?? `unused.${move}`]
+    const isKept = before !== undefined && (!isOnlyForChanges || differences.moved.length > 0)
+    const [work, to] = [workFolderOf(directory), isKept ? before : `unused.${move}`]
     // Delete first, because a failed migration may have filled the disk.
     for (const path of before === undefined ? differences.moved : [])
       await inOpenFolder(this.#data + path, noLinks.remove)
@@ -159,7 +173,7 @@ export class SnapshotSwap {
     const [fingerprint, source] = [fingerprintOf(entry), toBytes(this.#data + path)]
     if (!this.#base.knows(fingerprint, stats, kept.stats)) {
       // It is quicker to move an unshared file than to read it.
-      if (!this.#isShared(kept) || stats.nlink !== names.length) return false
+      if (!(this.#isShared(kept) || this.#readsAll) || stats.nlink !== names.length) return false
       if (entry.mayBeOpen) await noLinks.sync(source)
       if (!(await this.#base.equals(entry, source, kept.stats, this.#rest))) return false
       await noLinks.sync(source)

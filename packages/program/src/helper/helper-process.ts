@@ -2,7 +2,8 @@
 
 import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
 import { adoptDirectory } from '../files/adopted.js'
-import { countDifferences } from '../files/compare-folders.js'
+import { sizeOfUnshared } from '../files/aside.js'
+import { countDifferences, hasSameFiles } from '../files/compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit } from '../files/copy-directory.js'
 import * as dataFolder from '../files/data-folder.js'
 import { syncTree } from '../files/directories.js'
@@ -25,6 +26,7 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
 const channel = new Channel(message => process.send?.(message), {
   ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners },
   ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
+  ...{ hasSameFiles, sizeOfUnshared },
   ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }
 })
 process.on('message', (message: Message) => channel.receive(message))

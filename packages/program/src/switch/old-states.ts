@@ -3,9 +3,9 @@
 
 import type { OldState, StateMeta } from '@instar/core'
 import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@instar/simulator-runtime/host'
+import { setFilesAsideOnce } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
 import { discardSnapshot, isLarge, sizesOfSnapshots } from '../files/data-folder.js'
-import { setFilesAside } from '../files/directories.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
 import { directoriesOf } from '../launch/job.js'
@@ -24,24 +24,33 @@ export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
 }
 
 /** Removes old states from the record, and sets those aside that have unique writes. The mark stays until the move is on the disk. */
-export async function releaseStates(record: StateRecord, stay: Stay): Promise<void> {
+export async function releaseStates(place: ProgramPlace, record: StateRecord, stay: Stay): Promise<void> {
   const { db, directory, signal } = record.init
   await record.replace({ ...record.meta, kept: keptOf(record.meta, stay) })
+  await setDueFilesAside(place, record.meta, signal)
   for (const [space, version] of dueToSetAside(record.meta)) {
-    await setFilesAside(directory, space, version)
     await setAside({ db, directory: storeOf(directory) }, space, version, signal)
     await record.replace(unmarkUnique(record.meta, space))
   }
 }
 
-/** Deletes the files and saved rows of all states that the record does not name. */
+/** Sets aside the files of the marked states that are out of use, in the data folder and in all volumes (R24). It is safe to repeat. */
+export async function setDueFilesAside(place: ProgramPlace, meta: StateMeta, signal: AbortSignal): Promise<void> {
+  for (const [space, version] of dueToSetAside(meta)) {
+    await setFilesAsideOnce(place.stateDirectory, space, version, signal)
+    await place.volumes?.setAside(space, version, signal)
+  }
+}
+
+/** Deletes the files and saved rows of all states that the record does not name, and sets aside the files that are due. */
 export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: AbortSignal): Promise<void> {
   await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
   if (signal.aborted) return
-  await job.volumes?.tidy()
+  await job.volumes?.tidy(spacesOf(meta), signal)
   for (const each of directoriesOf(job)) await maybeDeleteBase(each)
   await job.containers?.tidy()
   await databasesOf(job)?.dropUnused()
+  await setDueFilesAside(job, meta, signal)
 }
 
 /** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */

@@ -115,7 +115,7 @@ async function startBeside(init: Switching): Promise<boolean> {
   const current = meta.spaces.object
   const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
   // The state of an upgrade gets its name only when the record is open.
-  const next = (plan.rollBack && before) ?? `beside.${randomBytes(4).toString('hex')}`
+  const next = (plan.rollBack && before) ?? `beside.${job.version}.${randomBytes(4).toString('hex')}`
   try {
     await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
   } catch (error) {

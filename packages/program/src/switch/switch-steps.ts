@@ -2,6 +2,7 @@
 
 import {
   createThrottle,
+  errorCodeOf,
   InstarError,
   invariant,
   messageOf,
@@ -29,6 +30,15 @@ import { directoriesOf, enterVolumes, withinLimit } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
 import { assertNetworkPossible } from '../network/program-network.js'
 import type { Requests } from '../network/program-gate.js'
+import {
+  assertRetryFits,
+  canTakeOutsideData,
+  isAnyDiskFull,
+  markAttempt,
+  markUnfinished,
+  toOccupation
+} from './attempts.js'
+import { setDueFilesAside } from './old-states.js'
 import { commandOf, migrationsOf, runMigrations, type Migrated, type Migration } from './migrations.js'
 import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
@@ -127,6 +137,8 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
     if (findOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
+    // The snapshot now shares the unchanged files of earlier attempts, so those do not count.
+    await assertRetryFits(runner.place, plan, meta)
   } catch (thrown) {
     throw unbuildable(thrown, stateDirectory)
   }
@@ -194,14 +206,18 @@ export async function applyChanges(
 ): Promise<void> {
   const { plan, clock, job } = init
   await useRecordedFiles(init, record.meta)
+  const unfinished = markUnfinished(record.meta)
+  if (unfinished !== undefined) await record.replace(unfinished)
+  if (init.meta === undefined) await assertRetryFits(job, plan, record.meta)
   for (const change of changesOf(record.init, record.stored)) {
     const { from, to, step } = change
     const next = to.current === job.version ? job : jobOf(init, { version: to.current, program: step?.program })
     const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
+    // R24: the mark is on the disk before new code runs. The data of a rehearsal is only a copy.
+    if (change.made !== undefined && job.isDurable) await record.replace(markAttempt(record.meta, to))
     try {
       await apply(change, next)
     } catch (error) {
-      // Delete the new files at once, because the old program may need the disk space.
       await useRecordedFiles(init, record.meta)
       throw plan.rollBack === undefined ? failedAt(to.current, error) : error
     }
@@ -218,7 +234,13 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
     await record.replace(setUp)
   }
   const meta = await record.settle()
-  if (runner.started === undefined) await runner.start(job, meta.spaces.object)
+  try {
+    if (runner.started === undefined) await runner.start(job, meta.spaces.object)
+  } catch (error) {
+    // The status must name the data of a failed attempt, also while no program starts. The next start repeats a failed move.
+    await setDueFilesAside(job, meta, job.signal).catch(() => undefined)
+    throw error
+  }
   await record.close()
   return meta
 }
@@ -229,8 +251,8 @@ export async function discardSnapshots({ place, rehearsal }: ProgramRunner, kept
 }
 
 /** Brings the files of the recorded state into the data folder, where a failed or interrupted attempt may have left its own. */
-async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta): Promise<void> {
-  await runner.occupy({ space: meta.spaces.object, keep: [...spacesOf(meta)] }, new AbortController().signal)
+async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta, discarded?: string): Promise<void> {
+  await runner.occupy(toOccupation(meta, discarded), new AbortController().signal)
   await openDirectory(runner.place.stateDirectory, meta.spaces.object)
 }
 
@@ -249,8 +271,24 @@ export async function convert(
   // Without this, the disk could fill up with one state for each version.
   await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
-  const job = { ...newer, previousVersion: from.current, ...describeUpgrade(init, change) }
-  return snapshotAndMigrate(runner, job, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
+  try {
+    const job = { ...newer, previousVersion: from.current, ...describeUpgrade(init, change) }
+    return await snapshotAndMigrate(runner, job, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
+  } catch (error) {
+    if (![newer, ...migrations.map(each => each.job)].some(canTakeOutsideData))
+      await returnOrDiscard(init, recorded, to.spaces.object)
+    throw error
+  }
+}
+
+/** Undoes a failed migration that had only the snapshot's data. Its files are deleted if they would keep the old program down (R24, R27). */
+async function returnOrDiscard(init: ProgramSwitch, recorded: StateMeta, attempt: string): Promise<void> {
+  const discard = (): Promise<void> => useRecordedFiles(init, recorded, attempt)
+  if (await isAnyDiskFull(init.runner.place)) return discard()
+  await useRecordedFiles(init, recorded).catch((error: unknown) => {
+    if (errorCodeOf(error) !== 'DiskFull') throw error
+    return discard()
+  })
 }
 
 /** Returns the commands that one change of the version runs. */
