@@ -28,6 +28,7 @@ import {
 } from '@instar/program'
 import { markRestoredCalls, readStateMeta } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { readStoredStops } from '../engine/stored-stops.js'
 import { packFolder, unpackFolder, type AsOwner } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
 import { jsonIn, mergeSettings, type SettingDifferences } from './restored-settings.js'
@@ -207,8 +208,12 @@ async function replaceFiles(
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
-  // Other volumes, such as kept folders, stay as they are.
-  await new FolderVolumes(paths, () => ({})).loosenAll(version)
+  const present = (await readStoredStops(paths)).journal.findLast(each => each.type === 'running')
+  // Kept folders stay as they are.
+  await new FolderVolumes(paths, () => ({})).loosenAll(present?.version ?? version, {
+    version,
+    space: dataFolder?.space
+  })
   for (const name of replaced) {
     // The repetition of a killed restore needs the present settings, so their files never go missing.
     const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename

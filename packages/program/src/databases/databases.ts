@@ -98,8 +98,21 @@ export class Databases {
     const last = await this.#read()
     if (last === undefined) return
     await this.#saveForSwitch(last)
-    if (!isRollback) return
+    if (!isRollback) return this.#shareWithOlderStates(space, before?.program)
     for (const { name } of this.#own(last)) await this.#setAside(join(this.#savedOf(space), name), last.version)
+  }
+
+  /** Gives the older states the first dump of each new database. Otherwise their restore would keep its newer rows (R26). */
+  async #shareWithOlderStates(space: string, program: ProgramPlan | undefined): Promise<void> {
+    const added = (await namesIn(this.#savedOf(space))).filter(name => program?.volumes?.[name] === undefined)
+    for (const name of added)
+      for (const older of await namesIn(dirname(directoryOf(this.#job.stateDirectory, space)))) {
+        const folder = this.#savedOf(older)
+        if (existsSync(join(folder, name))) continue
+        await mkdir(folder, { recursive: true, mode: 0o700 })
+        await link(join(this.#savedOf(space), name), join(folder, name))
+        for (const each of [folder, dirname(folder)]) await syncPath(each)
+      }
   }
 
   /** Checks that a restore is permitted. It only reads. */

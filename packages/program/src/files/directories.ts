@@ -153,3 +153,11 @@ export async function isRenamed(source: Buffer, target: Buffer): Promise<boolean
   if (isProtected) await noLinks.on(path, folder => chmod(folder, found.mode))
   return path === target
 }
+
+/** Returns the oldest of these states that is newer than `space`. The name of a state begins with its generation, and adopted data is oldest. */
+export function findNextState(spaces: readonly string[], space: string): string | undefined {
+  const generationOf = (name: string): number => (name.startsWith('adopted.') ? 0 : Number.parseInt(name, 10))
+  return spaces
+    .filter(each => generationOf(each) > generationOf(space))
+    .sort((a, b) => generationOf(a) - generationOf(b))[0]
+}

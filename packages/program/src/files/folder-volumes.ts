@@ -7,10 +7,13 @@
 //
 // A release may keep or drop a volume that an earlier one rolled back. Its files are then *loose*: they belong to no state, so the peer
 // never deletes them. The root of an image (roots.ts) is the exception: it stays with its last state, and ends with that state.
+//
+// A state can be older than a volume. The volume must then lose its newer content, or the step that has filled it would run twice (R26). It
+// returns to its next snapshot, which has the files from before that step. After the restore of a backup, it becomes empty.
 
 import { randomBytes } from 'node:crypto'
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
-import { dirname, isAbsolute, join } from 'node:path'
+import { basename, dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
 import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
 import { isSubordinateId } from '@instar/sandbox'
@@ -28,7 +31,15 @@ import {
   takeSnapshot,
   type Occupation
 } from './data-folder.js'
-import { directoryOf, findOccupant, isClosed, isOfService, partsFileOf, setOccupant } from './directories.js'
+import {
+  directoryOf,
+  findNextState,
+  findOccupant,
+  isClosed,
+  isOfService,
+  partsFileOf,
+  setOccupant
+} from './directories.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 import type { OpenFiles } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'
@@ -50,6 +61,9 @@ export interface VolumeMount {
 
 const prefix = 'folder.'
 const loose = 'loose.'
+
+/** Why files are loose: the volume is `kept`, a release has `dropped` it, or its files are `newer` than a restored backup. */
+type Looseness = 'kept' | 'dropped' | 'newer'
 
 /** The folder volumes of one peer, or their copies in a rehearsal. Methods throw InstarError StateDamaged if a folder is unusable. */
 export class FolderVolumes {
@@ -193,11 +207,14 @@ export class FolderVolumes {
     await this.restore({ space }, signal)
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
+      const isAbsent = !this.#inUse.includes(name) && !this.isMarkedKept(name)
+      if (isAbsent) await this.#undoNewerContent(name, space, signal)
       const from = ownerOf(directory)
       // This snapshot would overwrite the volume as soon as the operator removed the mark.
       if (this.isMarkedKept(name)) await noLinks.remove(directoryOf(directory, space))
       if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
-      if (!this.rolledBack(program).includes(name)) await loosen(directory, version)
+      if (isAbsent && from !== undefined && this.#isOfOtherState(directory, from, space)) continue
+      if (!this.rolledBack(program).includes(name)) await loosen(directory, version, isAbsent ? 'dropped' : 'kept')
       else if (from === undefined) await setOccupant(directory, { phase: 'at', space })
       else {
         // This finishes an interrupted move, and deletes an interrupted snapshot.
@@ -205,6 +222,27 @@ export class FolderVolumes {
         await takeSnapshot(directory, { from, to: space }, signal)
       }
     }
+  }
+
+  /** Moves the files out of a volume or root that were written after a state which does not use it. They stay with their own state. */
+  async #undoNewerContent(name: string, space: string, signal: AbortSignal): Promise<void> {
+    const directory = this.directoryOf(name)
+    const isAfterBackup = loosenessOf(directory) === 'newer'
+    const wanted = isAfterBackup ? 'none' : findStandIn(directory, space)
+    if (wanted === undefined || isOccupant(directory, wanted)) return
+    await this.#settle(name)
+    // The backup has replaced the states of these snapshots, so none of them may stand in.
+    for (const each of isAfterBackup ? snapshotsIn(directory) : [])
+      if (findNextState([each], space) !== undefined && !mayHaveFiles(this.#paths.state, each))
+        await noLinks.remove(directoryOf(directory, each))
+    await occupy(directory, { space: wanted }, signal)
+  }
+
+  /** Whether the files of an unused volume must keep their `owner`, because that state lists them, or because they are a stand-in. */
+  #isOfOtherState(directory: string, owner: string, space: string): boolean {
+    const { state } = this.#paths
+    if (findNextState([owner], space) !== undefined || existsSync(partsFileOf(state, owner))) return true
+    return !mayHaveFiles(state, owner) && findNextState(snapshotsIn(directory), owner) !== undefined
   }
 
   /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
@@ -265,12 +303,13 @@ export class FolderVolumes {
     const { state } = this.#paths
     const ended = [...(await this.#endRoots()), ...this.#outdatedRoots()]
     for (const directory of this.#names().map(name => this.#realOf(name))) {
-      for (const space of noLinks.list(join(storeOf(directory), 'files'))) {
+      const standIns = [...named].filter(each => mayHaveFiles(state, each)).map(each => findStandIn(directory, each))
+      for (const space of snapshotsIn(directory)) {
         if (findOccupant(directory)?.space === space || named.has(space) || mayHaveFiles(state, space)) continue
         const version =
           findWriter(space) ?? listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
-        if (version === undefined) await deleteSnapshot(directory, directoryOf(directory, space))
-        else await setFilesAsideOnce(directory, space, version, signal)
+        if (version !== undefined) await setFilesAsideOnce(directory, space, version, signal)
+        else if (!standIns.includes(space)) await deleteSnapshot(directory, directoryOf(directory, space))
       }
     }
     for (const directory of ended)
@@ -305,9 +344,22 @@ export class FolderVolumes {
       .map(name => this.#realOf(name))
   }
 
-  /** Detaches all volumes from their states, because a backup replaces those states. */
-  async loosenAll(version: number): Promise<void> {
-    for (const name of this.#names()) await loosen(this.#realOf(name), version)
+  /**
+   * Detaches all volumes from their states, because a backup replaces those states. The next start sets newer files aside, unless the restored
+   * version or the operator keeps their volume.
+   *
+   * @param version the version of the present files
+   */
+  async loosenAll(
+    version: number,
+    backup: { readonly version: number; readonly space: string | undefined }
+  ): Promise<void> {
+    for (const directory of this.#names().map(name => this.#realOf(name))) {
+      const space = findOccupant(directory)?.space ?? ''
+      const isDroppedLater = loosenessOf(directory) === 'dropped' && (findWriter(space) ?? 0) > backup.version
+      if (ownerOf(directory) === undefined && !isDroppedLater) continue
+      await loosen(directory, version, space === backup.space ? 'dropped' : 'newer')
+    }
   }
 
   async #settleUnused(programs: readonly Declared[]): Promise<void> {
@@ -424,9 +476,31 @@ function findWriter(space: string): number | undefined {
   return version === undefined ? undefined : Number(version)
 }
 
-async function loosen(directory: string, version: number): Promise<void> {
-  if (ownerOf(directory) === undefined) return
-  await setOccupant(directory, { phase: 'at', space: `${loose}${version}.${randomBytes(4).toString('hex')}` })
+/** Detaches the files of a volume from their state. Kept files count as kept until a release rolls their volume back again. */
+async function loosen(directory: string, version: number, why: Looseness): Promise<void> {
+  const before = loosenessOf(directory)
+  if (findOccupant(directory) === undefined || before === why || before === 'kept') return
+  await setOccupant(directory, { phase: 'at', space: `${loose}${version}.${randomBytes(4).toString('hex')}.${why}` })
+}
+
+/** Instar 0.4.0 has recorded no reason, so its loose files count as kept. */
+function loosenessOf(directory: string): Looseness | undefined {
+  const space = findOccupant(directory)?.space
+  if (space?.startsWith(loose) !== true) return undefined
+  return (['dropped', 'newer'] as const).find(each => space.endsWith(`.${each}`)) ?? 'kept'
+}
+
+/** Returns the state whose files a volume uses for an older state, of which it has no snapshot. */
+function findStandIn(directory: string, space: string): string | undefined {
+  const occupant = findOccupant(directory)?.space
+  // Without an occupant, a root has ended, but a volume is in the middle of a move.
+  if (occupant === undefined ? isRoot(basename(directory)) : loosenessOf(directory) === 'kept') return undefined
+  const spaces = snapshotsIn(directory).concat(occupant ?? [])
+  return spaces.includes(space) ? undefined : findNextState(spaces, space)
+}
+
+function snapshotsIn(directory: string): string[] {
+  return noLinks.list(join(storeOf(directory), 'files'))
 }
 
 function hasSnapshot(directory: string, space: string): boolean {
