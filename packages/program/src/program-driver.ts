@@ -258,9 +258,7 @@ export class ProgramDriver implements Driver {
     if (isAsked) await this.#tidying.done
     if (this.#switches === 0 && stay !== 'all')
       await this.#inTurn(async () => runner.rehearsal ?? oldStates.deleteSpareCopies(runner.place, isAsked)).catch(warn)
-    return this.#isUp && this.#last
-      ? oldStates.listOldStates(runner.place.stateDirectory, this.#last.meta).catch(warn)
-      : undefined
+    return this.#isUp && this.#last ? oldStates.listOldStates(runner.place, this.#last.meta).catch(warn) : undefined
   }
 
   async checkConfig(values: ConfigValues): Promise<string | undefined> {

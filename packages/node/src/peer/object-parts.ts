@@ -58,7 +58,8 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const exchange = createExchange(foundation, trust, { store: bundles, isAdmitted })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
-  const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
+  const volumes = (): string[] => drivers.volumes.partsInUse()
+  const stateSize = new StateSize({ directory: paths.state, volumes, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
   const dataWatch: DataWatch = new DataWatch({
     ...{ stateDirectory: paths.state, log, now: monoMs },
@@ -285,7 +286,8 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     onStates: states => input({ fact: 'oldStates', states })
   })
   const garbage = new GarbageCollection({
-    ...{ state: () => engine.state, input, cleaner, bundles, driver, paths, scratch, wallMs, monoMs }
+    ...{ state: () => engine.state, input, cleaner, bundles, driver, paths, scratch, wallMs, monoMs },
+    volumes: hostParts.volumes
   })
   const machineProblem = (): string | undefined => hostParts.dataWatch.problem() ?? installationProblem()
   const stateRehearsals = new StateRehearsals({

@@ -5,6 +5,8 @@ import { dataFolderOf } from '@instar/program'
 
 export interface StateSizeInit {
   readonly directory: string
+  /** Lists the directories of the volumes that belong to the state of a program. */
+  readonly volumes?: () => readonly string[]
   readonly log: Pick<Logger, 'warn'>
   /** Returns monotonic milliseconds. */
   readonly now: () => number
@@ -48,7 +50,15 @@ export class StateSize {
   async measureNow(): Promise<number | undefined> {
     const [{ directory }, data] = [this.#init, dataFolderOf(this.#init.directory)]
     // The snapshots of a program do not count.
-    return sizeWithin(existsSync(data) ? data : directory, { left: this.#filesMax })
+    const folders = [existsSync(data) ? data : directory, ...(this.#init.volumes?.() ?? []).map(dataFolderOf)]
+    const budget = { left: this.#filesMax }
+    let bytes = 0
+    for (const folder of folders) {
+      const size = await sizeWithin(folder, budget)
+      if (size === undefined) return undefined
+      bytes += size
+    }
+    return bytes
   }
 
   async #measure(): Promise<void> {

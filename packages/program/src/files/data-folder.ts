@@ -186,8 +186,12 @@ export async function makeUpperFolder(copy: string, real: string): Promise<void>
 export async function sizesOfSnapshots(stateDirectory: string, spaces: readonly string[]): Promise<number[]> {
   if (fileHelper) return fileHelper.call('sizesOfSnapshots', stateDirectory, spaces)
   const [sizes, seen] = [new Array<number>(), new Set<number>()]
-  for (const space of spaces)
-    sizes.push((await sizeWithin(directoryOf(stateDirectory, space), { left: Infinity }, seen)) ?? 0)
+  for (const space of spaces) {
+    // The root of an earlier image stays in its folder, and ends with its state.
+    const isInFolder = isRoot(basename(stateDirectory)) && isOccupant(stateDirectory, space)
+    const path = isInFolder ? dataFolderOf(stateDirectory) : directoryOf(stateDirectory, space)
+    sizes.push((await sizeWithin(path, { left: Infinity }, seen)) ?? 0)
+  }
   return sizes
 }
 

@@ -262,6 +262,14 @@ export class FolderVolumes {
       await prepareReturn(this.directoryOf(name), space, signal, isRoot(name) ? undefined : openFiles)
   }
 
+  /** Lists the directories of the volumes and roots that are parts of the state in use. */
+  partsInUse(): string[] {
+    return this.#inUse
+      .filter(name => !this.isMarkedKept(name))
+      .map(name => this.directoryOf(name))
+      .filter(each => ownerOf(each) !== undefined)
+  }
+
   /** Lists the directories of all volumes. */
   directories(): string[] {
     return this.#names().map(name => this.directoryOf(name))

@@ -7,9 +7,10 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, maybeParseJson, type HostPlan, type StateMeta } from '@instar/core'
-import { noLinks, replaceFile } from '@instar/disk'
+import { noLinks, replaceFile, sizeWithin } from '@instar/disk'
 import { stateError, withCopyFor } from '@instar/simulator-runtime/host'
 import { findBinding, mountPointOf, storeOf } from './binding.js'
+import { sizesOfSnapshots } from './data-folder.js'
 import { directoryOf, findOccupant, partsFileOf } from './directories.js'
 
 /** The folders of a peer that hold the parts of its states, as in `dataPaths`. */
@@ -92,6 +93,25 @@ export function assertParts(paths: PartPaths, space: string): void {
   }
 }
 
+/**
+ * Returns the sizes in bytes of states that are out of use. A shared file counts only for the first state that has it.
+ *
+ * @param directories the state directory, and those of the volumes and roots
+ */
+export async function sizesOfStates(
+  directories: readonly string[],
+  databases: string | undefined,
+  spaces: readonly string[]
+): Promise<number[]> {
+  const [ofDumps, seen] = [new Array<number>(), new Set<number>()]
+  if (databases !== undefined)
+    for (const space of spaces)
+      ofDumps.push((await sizeWithin(savedOf({ databases }, space), { left: Infinity }, seen)) ?? 0)
+  const parts = [ofDumps]
+  for (const each of directories) parts.push(await sizesOfSnapshots(each, spaces))
+  return spaces.map((_, i) => parts.reduce((sum, sizes) => sum + (sizes[i] ?? 0), 0))
+}
+
 function partsOf(paths: PartPaths, space: string): Parts {
   const countOf = (directory: string): number => noLinks.list(directoryOf(directory, space)).length
   const volumes = noLinks.list(paths.volumes).filter(name => /^\w+$/.test(name))
@@ -117,7 +137,7 @@ function isUnmounted(directory: string): boolean {
   return binding !== undefined && (!existsSync(binding.folder) || mountPointOf(binding.folder) !== binding.mountPoint)
 }
 
-function savedOf({ databases }: PartPaths, space: string): string {
+function savedOf({ databases }: Pick<PartPaths, 'databases'>, space: string): string {
   return join(databases, 'saved', space)
 }
 

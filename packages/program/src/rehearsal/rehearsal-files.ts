@@ -1,15 +1,17 @@
 // Gives a rehearsal its files. A small folder is copied. A large one gets its next snapshot, which the switch later completes. The
 // rehearsal then writes to an overlay on that snapshot, and its copy of the folder holds only those writes.
 
+import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { programsOfPlan } from '@instar/core'
-import { noLinks } from '@instar/disk'
+import { noLinks, sizeOfFolder } from '@instar/disk'
 import type { Served, StateRehearsal } from '@instar/driver'
 import type { RootLayers } from '@instar/sandbox'
 import { dataFolderOf } from '../files/binding.js'
 import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
-import { isLarge, makeUpperFolder, prepareSnapshot, unfinishedFilesOf } from '../files/data-folder.js'
+import { isLarge, makeUpperFolder, prepareSnapshot, sizeOfData, unfinishedFilesOf } from '../files/data-folder.js'
 import { setOccupant } from '../files/directories.js'
+import { directoriesOf, type ProgramPlace } from '../launch/program-commands.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
 interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
@@ -39,25 +41,30 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
   for (const { name, path } of overlays ? programs.flatMap(each => volumes?.markedKept(each) ?? []) : [])
     await overlay(name, path, join(stateDirectory, 'kept', name), path)
   const onProgress = (done: number): void => init.onProgress({ stage: 'copying', done })
-  const rounds: Array<(isSuspended: boolean) => Promise<CopiedRounds>> = []
+  const rounds = new Map<string, (isSuspended: boolean) => Promise<CopiedRounds>>()
   for (const { name, real: directory, copy } of folders) {
     const [from, to] = [dataFolderOf(directory), dataFolderOf(copy)]
     if (overlays !== undefined && (await isLarge(directory))) {
       await overlay(name, unfinishedFilesOf(directory), copy, from)
       const how = { onProgress, openFiles: () => launcher.openFiles(), isDurable: false }
-      rounds.push(isSuspended => prepareSnapshot(directory, true, signal, { ...how, isSuspended }))
+      rounds.set(name, isSuspended => prepareSnapshot(directory, true, signal, { ...how, isSuspended }))
       continue
     }
     await noLinks.makeFolder(to)
     const plain = new DirectoryCopy({ from, to, signal, isLive: true, leavesRoom: true, onProgress })
-    rounds.push(isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
+    rounds.set(name, isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
   }
   await setOccupant(stateDirectory, { phase: 'at', space: serving.meta.spaces.object })
   const run = async (isSuspended: boolean) => {
-    let last = { files: 0, bytes: 0, lastRoundMs: 0 }
-    for (const each of rounds) {
+    let last = { files: 0, bytes: 0, overlaidBytes: 0, lastRoundMs: 0 }
+    for (const [name, each] of rounds) {
       const done = await each(isSuspended)
-      last = { ...done, lastRoundMs: last.lastRoundMs + done.lastRoundMs }
+      last = {
+        files: last.files + done.files,
+        bytes: last.bytes + done.bytes,
+        overlaidBytes: last.overlaidBytes + (overlays?.has(name) ? done.bytes : 0),
+        lastRoundMs: last.lastRoundMs + done.lastRoundMs
+      }
     }
     return { ...last, isTorn: !isSuspended }
   }
@@ -65,4 +72,20 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
   if (ahead.lastRoundMs > suspendMsMax) return ahead
   processes.suspend(signal)
   return run(true).finally(() => processes.resume())
+}
+
+/** Returns the bytes of the data in all parts of a copy (R26). */
+export async function sizeOfCopiedData(copy: ProgramPlace): Promise<number> {
+  let bytes = 0
+  for (const each of directoriesOf(copy)) bytes += await sizeOfData(each)
+  return bytes
+}
+
+/** Returns the bytes that a copy and its snapshots take on the disk of its data folder, whose free space the core checks. */
+export async function sizeOfCopyOnDisk(copy: ProgramPlace): Promise<number> {
+  const { dev } = statSync(copy.stateDirectory)
+  let bytes = 0
+  for (const each of directoriesOf(copy))
+    if (existsSync(each) && statSync(each).dev === dev) bytes += await sizeOfFolder(each)
+  return bytes
 }

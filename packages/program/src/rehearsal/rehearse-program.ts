@@ -23,7 +23,7 @@ import {
   type RoundTripPlans,
   type StateMeta
 } from '@instar/core'
-import { noLinks, ScratchFolder, sizeOfFolder } from '@instar/disk'
+import { noLinks, ScratchFolder } from '@instar/disk'
 import {
   isVerdict,
   NotTried,
@@ -48,7 +48,7 @@ import {
 } from './database-copies.js'
 import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
 import { countDifferences } from '../files/compare-folders.js'
-import { discardSnapshot, sizeOfData } from '../files/data-folder.js'
+import { discardSnapshot } from '../files/data-folder.js'
 import { directoryOf } from '../files/directories.js'
 import { decideOverlap } from '../switch/overlap.js'
 import { directoriesOf } from '../launch/job.js'
@@ -59,7 +59,7 @@ import { listenInside } from '../network/relays.js'
 import { estimateSocketNeed, findObstacleToIsolation, listLivePaths } from './live-paths.js'
 import { createMutingLauncher, type MutingLauncher } from './muting-launcher.js'
 import { createRehearsalEnvironment } from './rehearsal-environment.js'
-import { copyFiles } from './rehearsal-files.js'
+import { copyFiles, sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
 import type { ReplayTarget, SampledRead } from '../replay/answer.js'
 import type { Baseline } from '../replay/differences.js'
 import { defaultPace, learnBaseline, replayReads, skippedReplay } from '../replay/replay.js'
@@ -186,7 +186,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   await running?.processes.remember()
   const begunMs = performance.now()
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
-  const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
+  const { files, bytes, overlaidBytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
   const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
   const { baselines, sampled } = learned
@@ -205,8 +205,8 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   return {
     ...{ ...unmeasured, stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs },
     ...{ ...outcome, ...defined({ roundTrip, replay }) },
-    // The copy has only the written files, some of which replace old ones.
-    ...(init.overlays?.has('data') && { bytesAfter: bytes + (outcome.bytesAfter ?? 0) }),
+    // An overlay has only the written files, some of which replace old ones.
+    bytesAfter: overlaidBytes + (outcome.bytesAfter ?? 0),
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
   }
@@ -405,13 +405,13 @@ async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Ou
     }
   }
   init.onProgress({ stage: 'rehearsing' })
-  const before = await sizeOfFolder(stateDirectory)
+  const before = await sizeOfCopyOnDisk(runner.place)
   await runner.occupy({ space: serving.meta.spaces.object }, signal)
   const { pauseMs, stagesMs, replay, portWaitMs } = await run(plan, serving.meta, baselines)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
-    bytesAfter: await sizeOfData(stateDirectory),
-    diskBytes: (await sizeOfFolder(stateDirectory)) - before
+    bytesAfter: await sizeOfCopiedData(runner.place),
+    diskBytes: (await sizeOfCopyOnDisk(runner.place)) - before
   }
   const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay, portWaitMs }) }
   if (back === undefined) return outcome

@@ -5,10 +5,10 @@ import type { OldState, StateMeta } from '@instar/core'
 import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@instar/simulator-runtime/host'
 import { setFilesAsideOnce } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
-import { discardSnapshot, isLarge, sizesOfSnapshots } from '../files/data-folder.js'
+import { discardSnapshot, isLarge } from '../files/data-folder.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
-import type { ProgramJob, Environment } from '../launch/environment.js'
-import { directoriesOf } from '../launch/job.js'
+import { sizesOfStates } from '../files/state-parts.js'
+import { directoriesOf, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
 import { databasesOf } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
@@ -66,10 +66,10 @@ export async function saveAllFingerprints(place: Environment): Promise<void> {
   for (const each of directoriesOf(place)) if (await isLarge(each)) await saveFingerprints(each)
 }
 
-/** Lists the old states, with the size of their files. A shared file counts for the newest state that has it. */
-export async function listOldStates(stateDirectory: string, meta: StateMeta): Promise<readonly OldState[]> {
+/** Lists the old states, with the size of all their parts (R26). A shared file counts for the newest state that has it. */
+export async function listOldStates(place: ProgramPlace, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
-  const sizes = await sizesOfSnapshots(stateDirectory, spaces)
+  const sizes = await sizesOfStates(directoriesOf(place), place.databases, spaces)
   return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
 }
 

@@ -69,7 +69,7 @@ it(
   needs('bubblewrap'),
   async () => {
     const { result, runner } = await rehearse(['{node}', '-e', agree])
-    expect(result).toMatchObject({ ok: true, report: { files: 1 } })
+    expect(result).toMatchObject({ ok: true, report: { files: 2 } })
     expect(result).not.toHaveProperty('report.skipped')
     expect(await runner.check()).toBeUndefined()
   }

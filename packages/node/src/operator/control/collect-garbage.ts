@@ -17,7 +17,7 @@ import {
 import type { DataPaths, ScratchFolder } from '@instar/disk'
 import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
-import { storeOf } from '@instar/program'
+import { storeOf, type FolderVolumes } from '@instar/program'
 import { listSetAside } from '@instar/simulator-runtime/host'
 import type { Garbage, GarbageReport } from '../schema/control-types.js'
 import { bytesAt, pathsIn, toFound, type Cleaner, type Cleaning, type LeftOver } from '../../storage/cleaner.js'
@@ -29,6 +29,7 @@ export interface GarbageCollectionInit {
   readonly bundles: Pick<BundleStore, 'onDisk' | 'folderOf'>
   readonly driver: Pick<Driver, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'aside' | 'databases' | 'state'>
+  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly monoMs: () => number
@@ -131,7 +132,7 @@ async function keptStates({ driver, state }: GarbageCollectionInit, going: Reado
     .filter(({ name }) => !going.has(name))
 }
 
-async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Garbage[]> {
+async function keptFiles({ paths, volumes, scratch }: GarbageCollectionInit): Promise<Garbage[]> {
   const kept: Garbage[] = []
   const add = async (path: string, because: string): Promise<void> =>
     void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await bytesAt(path), because })
@@ -140,7 +141,8 @@ async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Gar
       path,
       '`instar peer reset` or a restore has moved it aside; delete it by hand if you do not need it any more'
     )
-  for (const { path, version } of [paths.state, paths.databases].flatMap(each => listSetAside(storeOf(each))))
+  const setAside = [paths.state, paths.databases].flatMap(each => listSetAside(storeOf(each)))
+  for (const { path, version } of [...setAside, ...volumes.listSetAside()])
     await add(
       path,
       `it has writes of version ${version} that were set aside; delete it by hand if you do not need it any more`

@@ -53,6 +53,7 @@ function collection() {
     bundles: { onDisk: async () => [bundle], folderOf: id => join(root, id) },
     driver: { keepStates: async () => [oldState] },
     paths: { root, aside: join(root, 'aside'), state: join(root, 'state'), databases: join(root, 'databases') },
+    volumes: { listSetAside: () => [] },
     scratch: new ScratchFolder(join(root, 'scratch')),
     wallMs: () => 0,
     monoMs: () => 0
