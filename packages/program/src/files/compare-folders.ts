@@ -22,15 +22,22 @@ export async function countDifferences(one: string, other: string, signal: Abort
 }
 
 /** Whether two folders surely have the same entries, with the same contents, owners and modes. It follows no link, and never rejects. */
-export async function hasSameFiles(one: string, other: string, signal: AbortSignal): Promise<boolean> {
+export async function hasSameFiles(
+  one: string,
+  other: string,
+  signal: AbortSignal,
+  reserved: readonly string[] = []
+): Promise<boolean> {
   const rest = (): Promise<void> => nextTurn(undefined, { signal })
   const onError = (error: unknown): never => {
     throw error
   }
   const scan = (folder: string) =>
-    new DirectoryScan({ from: fromText(folder), isLive: false, openFiles: undefined, rest, onError }).next(true)
+    new DirectoryScan({ from: fromText(folder), reserved, isLive: false, openFiles: undefined, rest, onError }).next(
+      true
+    )
   try {
-    if (fileHelper) return await fileHelper.call('hasSameFiles', one, other, signal)
+    if (fileHelper) return await fileHelper.call('hasSameFiles', one, other, signal, reserved)
     const [left, right] = [await scan(one), await scan(other)]
     if (left.size !== right.size || [...left.values()].some(each => !looksSame(each, right.get(each.path))))
       return false

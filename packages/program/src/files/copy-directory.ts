@@ -18,6 +18,8 @@ import type { CompareThreads } from './write-differences.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
+  /** The names to skip at the top. Default: those of an operator's folder. */
+  readonly reserved?: readonly string[]
   /** An empty directory. */
   readonly to: string
   readonly signal: AbortSignal
@@ -87,6 +89,7 @@ export class DirectoryCopy {
     this.#to = fromText(resolve(init.to))
     this.#scan = new DirectoryScan({
       from: this.#from,
+      reserved: init.reserved,
       isLive: init.isLive === true,
       openFiles: async () => this.#init.openFiles?.(),
       rest: () => this.#rest(),

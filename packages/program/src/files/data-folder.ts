@@ -22,6 +22,7 @@ import {
   inside,
   isOfService,
   isRenamed,
+  listReservedNames,
   makeDirectory,
   setOccupant,
   settleOccupant,
@@ -71,14 +72,15 @@ export async function occupy(stateDirectory: string, occupation: Occupation, sig
   if (before !== undefined) await noLinks.remove(directoryOf(stateDirectory, before))
   if (before === space) return
   const data = dataFolderOf(stateDirectory)
+  const reserved = listReservedNames(stateDirectory)
   const hasFiles = (await findDirectory(stateDirectory, space)) !== undefined
   const isUnneeded = before !== undefined && hasFiles && keep?.includes(before) === false
   const hasFailed = before !== undefined && hasFiles && failed.includes(before)
   const swap = hasFiles ? await swapFor(stateDirectory, space, before !== undefined && !isUnneeded, signal) : undefined
   if (before !== undefined && swap?.isNeeded) return swap.finish(isUnneeded ? undefined : before, signal, hasFailed)
-  if (isUnneeded || (hasFailed && (await hasSameFiles(data, directoryOf(stateDirectory, space), signal)))) {
+  if (isUnneeded || (hasFailed && (await hasSameFiles(data, directoryOf(stateDirectory, space), signal, reserved)))) {
     // Delete first, because a failed migration may have filled the disk.
-    for (const name of await entriesOf(data)) await noLinks.remove(inside(data, name))
+    for (const name of await entriesOf(data, reserved)) await noLinks.remove(inside(data, name))
     await noLinks.sync(data)
   } else if (before !== undefined) {
     // On a full disk, the new folder needs the reserved room.
@@ -88,7 +90,7 @@ export async function occupy(stateDirectory: string, occupation: Occupation, sig
   }
   if (!hasFiles) return
   await noLinks.makeFolder(data)
-  if ((await entriesOf(data)).length > 0)
+  if ((await entriesOf(data, reserved)).length > 0)
     throw new InstarError('StateDamaged', `The folder ${data} contains files that belong to no state: move them away.`)
   await (swap?.isNeeded ? swap.finish(undefined, signal) : move(stateDirectory, { phase: 'in', space }, signal))
 }
@@ -166,7 +168,8 @@ async function copyFor(stateDirectory: string, isLive: boolean, signal: AbortSig
   if (begun !== undefined && existsSync(to)) return begun
   await discardSnapshot(stateDirectory)
   await noLinks.makeFolder(to)
-  return new DirectoryCopy({ from, to, signal, isLive, leavesRoom: true, base: SnapshotBase.find(stateDirectory) })
+  const [base, reserved] = [SnapshotBase.find(stateDirectory), listReservedNames(stateDirectory)]
+  return new DirectoryCopy({ from, to, reserved, signal, isLive, leavesRoom: true, base })
 }
 
 /** Whether the data is worth an overlay. The root of an image is one already. */
@@ -289,22 +292,23 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
   const { phase, space, move: id = randomBytes(8).toString('hex') } = occupant
   const [data, own] = [dataFolderOf(stateDirectory), directoryOf(stateDirectory, space)]
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
+  const reserved = listReservedNames(stateDirectory)
   for (const path of [dirname(own), storeOf(stateDirectory)]) await noLinks.sync(path)
   await setOccupant(stateDirectory, { phase, space, move: id })
   await copyAccess(from, to)
   // Between file systems, the entries are copied. The copy gets its second name once it is complete.
   const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
   await noLinks.remove(unfinished)
-  if (!existsSync(complete) && !(await renameEntries(from, to, phase))) {
+  if (!existsSync(complete) && !(await renameEntries(from, to, phase, reserved))) {
     await noLinks.makeFolder(unfinished)
-    await new DirectoryCopy({ from, to: unfinished, signal, isDurable: true }).finish()
+    await new DirectoryCopy({ from, to: unfinished, reserved, signal, isDurable: true }).finish()
     await noLinks.rename(unfinished, complete)
   }
   if (existsSync(complete)) {
     await noLinks.sync(to)
-    for (const name of await entriesOf(complete)) await noLinks.remove(inside(from, name))
+    for (const name of await entriesOf(complete, reserved)) await noLinks.remove(inside(from, name))
     await noLinks.sync(from)
-    invariant(await renameEntries(complete, to, phase), 'a folder is on the file system of its parent')
+    invariant(await renameEntries(complete, to, phase, reserved), 'a folder is on the file system of its parent')
     await noLinks.remove(complete)
   }
   if (phase === 'out') await excludeAsBase(own)
@@ -318,9 +322,14 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
  * Renames all entries of a folder. Returns false if some are left, because the target is on another file system. During a move, another
  * process such as a cron job may create an entry in the data folder. If the state has the same name, that new entry gets a suffix.
  */
-async function renameEntries(from: string, to: string, phase: Occupant['phase']): Promise<boolean> {
+export async function renameEntries(
+  from: string,
+  to: string,
+  phase: Occupant['phase'],
+  reserved: readonly string[]
+): Promise<boolean> {
   let isComplete = true
-  for (const name of await entriesOf(from)) {
+  for (const name of await entriesOf(from, reserved)) {
     let target = inside(to, name)
     if ((await lstat(target).catch(unlessMissing)) !== undefined) {
       const stray = Buffer.concat([target, Buffer.from(`.stray-${randomBytes(4).toString('hex')}`)])

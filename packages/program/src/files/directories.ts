@@ -6,7 +6,7 @@ import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { fileHelper, noLinks } from '@instar/disk'
-import { claimName, dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
+import { claimName, dataFolderOf, findBinding, mountPointOf, snapshotsName, storeOf } from './binding.js'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -24,9 +24,19 @@ export interface Occupant {
   readonly move?: string | undefined
 }
 
-/** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */
+/** The entries at the top of an operator's folder that do not belong to the service. They are never copied, moved or deleted. */
+export const reservedNames: readonly string[] = ['lost+found', claimName, snapshotsName]
+
+/** Whether an entry at the top of an operator's folder belongs to the service. */
 export function isOfService(name: string): boolean {
-  return name !== 'lost+found' && name !== claimName && name !== snapshotsName
+  return !reservedNames.includes(name)
+}
+
+/** Lists the reserved names of a directory's data folder. The peer stores nothing in a folder of its own, so the service has all names there (R26). */
+export function listReservedNames(directory: string): readonly string[] {
+  if (findBinding(directory) !== undefined) return reservedNames
+  const data = dataFolderOf(directory)
+  return existsSync(data) && mountPointOf(data) === data ? ['lost+found'] : []
 }
 
 /** Whether the peer's user may not list a folder. */
@@ -41,7 +51,11 @@ export function isClosed(path: string | Buffer): boolean {
 
 /** Whether the data folder is empty and not adopted. A program's own settings can name an adopted folder, even without `{data}`. */
 export function isDataFolderUnused(stateDirectory: string): boolean {
-  return findBinding(stateDirectory) === undefined && !noLinks.list(dataFolderOf(stateDirectory)).some(isOfService)
+  const reserved = listReservedNames(stateDirectory)
+  return (
+    findBinding(stateDirectory) === undefined &&
+    noLinks.list(dataFolderOf(stateDirectory)).every(name => reserved.includes(name))
+  )
 }
 
 /** Returns the occupant of the data folder, or `undefined` if there is none. */
@@ -116,20 +130,28 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
  * Syncs a directory with everything in it. After that it survives a power loss, and can become the current state.
  *
  * @param sinceMs skips the entries that have not changed since this wall clock time
+ * @param reserved the names to skip at the top
  */
-export async function syncTree(path: string | Buffer, signal: AbortSignal, sinceMs = 0): Promise<void> {
-  if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs)
+export async function syncTree(
+  path: string | Buffer,
+  signal: AbortSignal,
+  sinceMs = 0,
+  reserved = reservedNames
+): Promise<void> {
+  if (fileHelper) return fileHelper.call('syncTree', path, signal, sinceMs, reserved)
   signal.throwIfAborted()
   const found = lstatSync(path)
   // A process in its first start may delete entries meanwhile.
-  for (const name of found.isDirectory() ? await entriesOf(path) : [])
-    await syncTree(inside(path, name), signal, sinceMs).catch(unlessMissing)
+  for (const name of found.isDirectory() ? await entriesOf(path, reserved) : [])
+    await syncTree(inside(path, name), signal, sinceMs, []).catch(unlessMissing)
   if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await noLinks.sync(path)
 }
 
 /** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
-export async function entriesOf(path: string | Buffer): Promise<Buffer[]> {
-  return (await noLinks.on(path, pinned => readdir(pinned, 'buffer'))).filter(name => isOfService(name.toString()))
+export async function entriesOf(path: string | Buffer, reserved = reservedNames): Promise<Buffer[]> {
+  return (await noLinks.on(path, pinned => readdir(pinned, 'buffer'))).filter(
+    name => !reserved.includes(name.toString())
+  )
 }
 
 /** Returns the path of an entry of a directory. */

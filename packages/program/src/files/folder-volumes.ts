@@ -55,6 +55,8 @@ interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
 export interface VolumeMount {
   readonly name: string
   readonly path: string
+  /** Whether the operator has ever named a folder for it. */
+  readonly isBound?: boolean
   /** In a rehearsal: the copy that must appear at `path`. A kept folder has none. */
   readonly copy: string | undefined
 }
@@ -96,6 +98,7 @@ export class FolderVolumes {
     return foldersOf(program).map(name => ({
       name,
       path: dataFolderOf(this.#realOf(name)),
+      isBound: findBinding(this.#realOf(name)) !== undefined,
       copy: this.#isCopy && existsSync(this.#copyOf(name)) ? dataFolderOf(this.#copyOf(name)) : undefined
     }))
   }

@@ -9,7 +9,7 @@ import { fileHelper, isInside, noLinks, syncTree, type DataPaths } from '@instar
 import { idMax, isSubordinateId, type IdMap } from '@instar/sandbox'
 import { assertUnused } from './adopted.js'
 import { extendedAttributesOf, setExtendedAttributes } from './attributes.js'
-import { findDirectory, isClosed, isOfService } from './directories.js'
+import { findDirectory, isClosed, reservedNames } from './directories.js'
 import { toBytes } from './scan-directory.js'
 
 /** A user and a group. */
@@ -92,14 +92,18 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   for (const volume of ['', ...noLinks.list(copy.volumes)]) {
     const files = join(directoryIn(copy, volume), 'files')
     for (const space of noLinks.list(files))
-      await changeAccess(join(files, space), (found, path) => {
-        const { uid, gid, mode } = found
-        // With the bit setuid, the copy would run as another user than its original.
-        const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
-        if (uid === 0 && gid === 0 && opened === mode) return undefined
-        appendFileSync(copy.owners, `${JSON.stringify([volume, space, path, uid, gid, mode] satisfies Listed)}\n`)
-        return [0, 0, opened]
-      })
+      await changeAccess(
+        join(files, space),
+        (found, path) => {
+          const { uid, gid, mode } = found
+          // With the bit setuid, the copy would run as another user than its original.
+          const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
+          if (uid === 0 && gid === 0 && opened === mode) return undefined
+          appendFileSync(copy.owners, `${JSON.stringify([volume, space, path, uid, gid, mode] satisfies Listed)}\n`)
+          return [0, 0, opened]
+        },
+        []
+      )
   }
 }
 
@@ -127,7 +131,8 @@ function directoryIn({ state, volumes }: DataPaths, volume: string): string {
 /** Visits each entry once, also if it has several names, and stays on one file system. Returns the number of changed entries. */
 async function changeAccess(
   folder: string,
-  change: (found: Stats, path: string) => Access | undefined
+  change: (found: Stats, path: string) => Access | undefined,
+  reserved = reservedNames
 ): Promise<number> {
   const [paths, seen, { dev }] = [[''], new Set<number>(), lstatSync(folder)]
   let changed = 0
@@ -140,7 +145,7 @@ async function changeAccess(
     if (access && access.join() !== [found.uid, found.gid, found.mode].join() && setAccess(below(folder, path), access))
       changed++
     for (const name of found.isDirectory() ? noLinks.on(below(folder, path), each => readdirSync(each, 'latin1')) : [])
-      if (path !== '' || isOfService(name)) paths.push(`${path}/${name}`)
+      if (path !== '' || !reserved.includes(name)) paths.push(`${path}/${name}`)
   }
   return changed
 }

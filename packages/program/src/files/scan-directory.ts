@@ -17,7 +17,7 @@ import { statfs } from 'node:fs/promises'
 import { errorCodeOf, InstarError } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import { extendedAttributesOf, whyNotRestorable } from './attributes.js'
-import { isOfService } from './directories.js'
+import { reservedNames } from './directories.js'
 import { isWhiteout } from './roots.js'
 
 /** Returns the inode numbers of all files that the service has open or mapped for writing, or undefined if they are unknown. */
@@ -45,6 +45,8 @@ interface Scanned extends Entry {
 
 interface ScanInit {
   readonly from: string
+  /** The names to skip at the top. Default: those of an operator's folder. */
+  readonly reserved?: readonly string[] | undefined
   readonly isLive: boolean
   readonly openFiles: OpenFiles | undefined
   /** If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
@@ -132,8 +134,9 @@ export class DirectoryScan {
   }
 
   #list(folder: Scanned): readonly string[] {
+    const { reserved = reservedNames } = this.#init
     return noLinks.on(toBytes(this.#init.from + folder.path), pinned => {
-      const names = readdirSync(pinned, 'latin1').filter(each => folder.path !== '' || isOfService(each))
+      const names = readdirSync(pinned, 'latin1').filter(each => folder.path !== '' || !reserved.includes(each))
       const paths = names.map(name => `${folder.path}/${name}`)
       if (isSame(statSync(pinned), folder.stats)) folder.children = paths
       return paths

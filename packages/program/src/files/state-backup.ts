@@ -9,7 +9,7 @@ import { noLinks, removeDirectory } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from './copy-directory.js'
 import { occupy } from './data-folder.js'
-import { directoryOf, findOccupant, isOfService, partsFolder } from './directories.js'
+import { directoryOf, findOccupant, isOfService, listReservedNames, partsFolder } from './directories.js'
 import { findClaim } from './stamp.js'
 import { markDirectory } from '@instar/simulator-runtime/host'
 import { assertUnused, claim } from './adopted.js'
@@ -38,7 +38,7 @@ export async function beginStateBackup(
   const path = dataFolderOf(from)
   const sources = { data: path, files: join(storeOf(from), 'files'), [partsFolder]: join(from, partsFolder) }
   const copies = Object.entries(sources).map(([name, source]) => {
-    const init = { from: source, to: join(to, name), signal, isLive: true }
+    const init = { from: source, to: join(to, name), reserved: listReservedNames(from), signal, isLive: true }
     return { ...init, copy: new DirectoryCopy(init) }
   })
   for (const each of copies) {

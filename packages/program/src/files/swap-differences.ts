@@ -26,7 +26,15 @@ import {
 import { dataFolderOf, storeOf } from './binding.js'
 import { DirectoryCopy } from './copy-directory.js'
 import { assertRoomFor, copyContents } from './copy-file.js'
-import { directoryOf, isRenamed, makeDirectory, setOccupant, settleOccupant, type Occupant } from './directories.js'
+import {
+  directoryOf,
+  isRenamed,
+  listReservedNames,
+  makeDirectory,
+  setOccupant,
+  settleOccupant,
+  type Occupant
+} from './directories.js'
 import { DirectoryScan, fromText, isReplaced, toBytes, type Entry, type OpenFiles } from './scan-directory.js'
 import { fingerprintOf, large, remember, SnapshotBase } from './snapshot-base.js'
 
@@ -76,7 +84,16 @@ export class SnapshotSwap {
     this.#data = fromText(dataFolderOf(directory))
     this.#base = new SnapshotBase(directory, directoryOf(directory, space))
     const enters = (path: string): boolean => isFolder(this.#kept.get(path))
-    this.#scan = new DirectoryScan({ from: this.#data, isLive: true, openFiles, enters, rest: this.#rest, onError })
+    const reserved = listReservedNames(directory)
+    this.#scan = new DirectoryScan({
+      from: this.#data,
+      reserved,
+      isLive: true,
+      openFiles,
+      enters,
+      rest: this.#rest,
+      onError
+    })
   }
 
   /**
@@ -88,7 +105,8 @@ export class SnapshotSwap {
   async open(savesRoom = false): Promise<this> {
     this.#readsAll = savesRoom && !this.#base.hasFingerprints
     const init = { from: this.#base.path, isLive: false, openFiles: undefined, rest: this.#rest, onError }
-    this.#kept = await new DirectoryScan({ ...init, enters: () => true }).next(true)
+    const reserved = listReservedNames(this.#directory)
+    this.#kept = await new DirectoryScan({ ...init, reserved, enters: () => true }).next(true)
     this.#names = namesByInode(this.#kept)
     return this
   }

@@ -3,7 +3,7 @@ import { lstatSync, realpathSync } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
 import { getsDataFolder, InstarError, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
-import { dataFolderOf, snapshotsName } from '../files/binding.js'
+import { dataFolderOf, findBinding, snapshotsName } from '../files/binding.js'
 import { isClosed, isDataFolderUnused } from '../files/directories.js'
 import type { FolderVolumes, VolumeMount } from '../files/folder-volumes.js'
 import { resolveInRoot, userOf, type ImageRoot, type Launcher, type Reach } from '@instar/sandbox'
@@ -76,7 +76,9 @@ export async function viewOfProgram(
     live.push(realpathSync.native(each.from))
     return { from: to, to: each.to }
   })
-  const snapshots = [data, ...folders.map(each => each.path)]
+  // Only an operator's folder can hold snapshots. Elsewhere, that name belongs to the service (R26).
+  const snapshots = [{ path: data, isBound: findBinding(shownDirectory) !== undefined }, ...folders]
+    .flatMap(each => (each.isBound ? each.path : []))
     .flatMap(folder => (isClosed(folder) ? [] : join(folder, snapshotsName)))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
   const overlays = [{ name: 'data', path: data }, ...folders].filter(each => place.overlays?.has(each.name))

@@ -10,7 +10,7 @@ import type { RootLayers } from '@instar/sandbox'
 import { dataFolderOf } from '../files/binding.js'
 import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
 import { isLarge, makeUpperFolder, prepareSnapshot, sizeOfData, unfinishedFilesOf } from '../files/data-folder.js'
-import { setOccupant } from '../files/directories.js'
+import { listReservedNames, setOccupant } from '../files/directories.js'
 import { directoriesOf, type ProgramPlace } from '../launch/program-commands.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
@@ -51,7 +51,8 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
       continue
     }
     await noLinks.makeFolder(to)
-    const plain = new DirectoryCopy({ from, to, signal, isLive: true, leavesRoom: true, onProgress })
+    const reserved = listReservedNames(directory)
+    const plain = new DirectoryCopy({ from, to, reserved, signal, isLive: true, leavesRoom: true, onProgress })
     rounds.set(name, isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
   }
   await setOccupant(stateDirectory, { phase: 'at', space: serving.meta.spaces.object })

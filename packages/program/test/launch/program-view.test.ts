@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
 import type { Reach } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { writeBinding } from '../../src/files/binding.js'
 import { viewOfProgram } from '../../src/launch/program-view.js'
 import { createJob, createTree, image } from '../jobs.js'
 
@@ -79,11 +80,14 @@ describe('a program', () => {
     expect(listMounts(reach)[access]).toContain('~/state/data ~/state/data')
   })
 
-  it('does not see the snapshots inside its folders', async () => {
+  it('does not see the snapshots inside its bound folders, but sees its own folders of that name (R26)', async () => {
     const snapshots = ['state/data', 'photos'].map(folder => `${root}/${folder}/.instar-snapshots`)
     for (const path of snapshots) mkdirSync(path)
-    const { reach } = await viewOfProgram(createJob(root, {}, [{ ...media, path: `${root}/photos` }]), [])
-    expect(reach.hide).toEqual(snapshots)
+    const view = (isBound: boolean) =>
+      viewOfProgram(createJob(root, {}, [{ ...media, path: `${root}/photos`, isBound }]), [])
+    expect((await view(false)).reach.hide).toEqual([])
+    await writeBinding(`${root}/state`, `${root}/state/data`)
+    expect((await view(true)).reach.hide).toEqual(snapshots)
   })
 
   it("does not start with a mount of the peer's keys", async () => {
