@@ -21,7 +21,11 @@ export function createTree(...folders: string[]): string {
 /** Describes the main process of a program in a sandbox. Its bundles, its `state` and the peer's `keys` lie in `root`. */
 export function createJob(root: string, fields: Partial<ProgramPlan> = {}, folders: VolumeMount[] = []) {
   const program = { ...plainProgram, ...fields }
-  const volumes: Partial<FolderVolumes> = { mountsOf: () => folders, closedFolders: () => [join(root, 'keys')] }
+  const volumes: Partial<FolderVolumes> = {
+    mountsOf: () => folders,
+    directoryOf: name => join(root, 'volumes', name),
+    closedFolders: () => [join(root, 'keys')]
+  }
   return {
     program,
     process: mainProcessOf(program),

@@ -1,5 +1,6 @@
 // Copies files of an image with their owners. The peer's user owns all files of a bundle, so a container would see them as root's.
 
+import { randomBytes } from 'node:crypto'
 import {
   chmodSync,
   existsSync,
@@ -14,13 +15,16 @@ import {
 import { constants, copyFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { imageEntriesOf, imageTreePath, type ImageEntry } from '@instar/core'
-import { fileHelper, noLinks, syncTree } from '@instar/disk'
-import { entriesOf, inside } from './directories.js'
+import { fileHelper, noLinks, replaceFile, syncTree } from '@instar/disk'
+import { renameEntries } from './data-folder.js'
+import { entriesOf, listReservedNames } from './directories.js'
 import type { Owner } from './owners.js'
 
 /** A volume at one path of a container. */
 export interface MountedVolume {
   readonly folder: string
+  /** The peer's directory for that folder, which no container reaches. */
+  readonly directory: string
   /** The root of the image, in its verified bundle. */
   readonly image: string
   readonly path: string
@@ -32,8 +36,8 @@ export interface MountedVolume {
   readonly fills: boolean
 }
 
-/** Marks a volume whose files are incomplete. */
-const fillingName = '.instar-filling'
+/** The file in a volume's directory with the random id that names the temporary folders of {@link fillVolume}. */
+const fillingIdName = 'filling-id'
 
 /** Makes the layer with all entries of an image that do not belong to root. It gets its name only when it is complete. */
 export async function makeOwnedLayer(image: string, layer: string): Promise<void> {
@@ -50,26 +54,39 @@ export async function makeOwnedLayer(image: string, layer: string): Promise<void
   await noLinks.rename(next, layer)
 }
 
-/** Gives an empty volume the owner, the mode and the files of the image's folder, as Docker does. No container may use the volume. */
+/**
+ * Gives an empty volume the owner, the mode and the files of the image's folder, as Docker does. No container may use the volume.
+ *
+ * The files first go into a temporary folder, which gets a second name once it is complete. Only the peer's record has these names, so no
+ * file of the service can look like interrupted work (R26).
+ */
 export async function fillVolume(volume: MountedVolume): Promise<void> {
   if (fileHelper) return fileHelper.call('fillVolume', volume)
-  const { folder, image, path, fills, isReadOnly, isBound } = volume
+  const { folder, directory, image, path, fills, isReadOnly, isBound } = volume
   if (isBound && isReadOnly) return
-  const [names, mark] = [await entriesOf(folder), join(folder, fillingName)]
-  const isUnfinished = names.some(name => name.toString() === fillingName)
-  if (isUnfinished ? !fills : names.length > 0 || statSync(folder).uid !== 0) return
-  if (fills) {
-    for (const name of names) if (name.toString() !== fillingName) await noLinks.remove(inside(folder, name))
-    if (!isUnfinished) await noLinks.create(mark).then(() => noLinks.sync(folder))
+  const [record, reserved] = [join(directory, fillingIdName), listReservedNames(directory)]
+  const recorded = /^[0-9a-f]{16}$/.exec(noLinks.text(record) ?? '')?.[0]
+  const id = recorded ?? randomBytes(8).toString('hex')
+  const [unfinished, complete] = [join(folder, `.instar-filling-${id}`), join(folder, `.instar-filled-${id}`)]
+  if (existsSync(unfinished)) await noLinks.remove(unfinished)
+  const isCopied = existsSync(complete)
+  if (isCopied ? !fills : (await entriesOf(folder, reserved)).length > 0 || statSync(folder).uid !== 0) return
+  if (fills && !isCopied) {
+    if (recorded === undefined) await noLinks.at(record, file => replaceFile(file.toString(), id, 0o600))
+    await noLinks.makeFolder(unfinished)
     await copyEntries(image, each =>
-      `/${each}`.startsWith(`${path}/`) ? join(folder, each.slice(path.length)) : undefined
+      `/${each}`.startsWith(`${path}/`) ? join(unfinished, each.slice(path.length)) : undefined
     )
-    await syncTree(folder)
+    await syncTree(unfinished)
+    await noLinks.rename(unfinished, complete)
+    await noLinks.sync(folder)
   }
+  // If the service has used a name meanwhile, the image's entry gets the suffix.
+  if (fills) await renameEntries(complete, folder, 'out', reserved)
   const { owner, mode } = accessOf(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
   chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
-  if (fills) await noLinks.remove(mark).then(() => noLinks.sync(folder))
+  if (fills) await noLinks.remove(complete).then(() => noLinks.sync(folder))
 }
 
 /** Returns the owner and the mode that a container expects of a volume. The owner is undefined for root. */

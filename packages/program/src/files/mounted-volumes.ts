@@ -42,7 +42,9 @@ export async function listMountedVolumes(job: VolumesJob, { root, images }: Data
       const [folder, fills] = [folders.get(volume), container?.fills?.includes(path) === true]
       if (folder === undefined || subpath !== undefined) continue
       const rank = Number(fills) + Number(existsSync(join(images, process.bundle, path)))
-      mounted.push({ rank, isBound: !isInside(root, folder), process, folder, image, path, user, isReadOnly, fills })
+      const directory = (volume === 'data' ? undefined : job.volumes?.directoryOf(volume)) ?? job.stateDirectory
+      const isBound = !isInside(root, folder)
+      mounted.push({ rank, isBound, process, folder, directory, image, path, user, isReadOnly, fills })
     }
   }
   return mounted.sort((a, b) => b.rank - a.rank)
