@@ -470,7 +470,7 @@ export const peerStatusSchema = z.object({
     )
     .optional()
     .describe(
-      'Data of versions that were rolled back or unloaded. Only the operator deletes it. Absent if there is none.'
+      'Data of versions that have failed, or were rolled back or unloaded. Only the operator deletes it. Absent if there is none.'
     ),
   peerCounts: peerCountsSchema,
   peers: z
