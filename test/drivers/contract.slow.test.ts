@@ -2,6 +2,7 @@
 
 import { readdirSync } from 'node:fs'
 import { readFile, rename, rm, symlink } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { switchStages, type HostPlan, type SwitchStage } from '@instar/core'
 import { TableVerifier } from '@instar/disk/level'
@@ -9,6 +10,7 @@ import { findState } from '@instar/driver'
 import { listSetAside } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
 import { dataFolderOf } from '../../packages/program/src/files/binding.js'
+import { temporary } from '../../packages/program/test/files/folders.js'
 import { subjects } from './subjects.js'
 import { seven, reach, setUp } from './contract.js'
 
@@ -38,6 +40,36 @@ describe.for(subjects)('the driver of $name', subject => {
     expect(await driver.switchTo(plans.broken)).toMatchObject(failed)
     expect(await add(0)).toEqual(seven[1])
   })
+
+  if (subject.name === 'programs')
+    it('sets all folders of a failed switch aside, also after a kill (R24)', async () => {
+      const [service, killed] = [await atSeven(), temporary(tmpdir())]
+      // The migration copies the peer's files as a kill would leave them.
+      const script = `echo 8 | tee {data}/n > {copy}/n; cp -a ${service.paths.state} ${service.paths.volumes} ${killed}; exit 1`
+      const steps = plans.broken.steps.map(step => ({
+        ...step,
+        program: { ...step.program!, migrate: ['sh', '-c', script] }
+      }))
+      expect(await service.driver.switchTo({ ...plans.broken, steps })).toMatchObject({ ok: false, restored: true })
+      const restarted = start(killed)
+      await reach(restarted, plans.upgrade)
+      expect([await service.add(0), await restarted.add(0)]).toEqual([seven[1], seven[2]])
+      const stores = [service, restarted].flatMap(({ paths }) => [paths.state, join(paths.volumes, 'copy')])
+      const counts = () =>
+        Promise.all(stores.flatMap(listSetAside).map(({ path }) => readFile(join(path, 'n'), 'utf8')))
+      await expect.poll(counts, { timeout: 30_000 }).toEqual(Array(4).fill('8\n'))
+    })
+
+  if (subject.name === 'programs')
+    it('sets the data of each version aside if an upgrade through two versions fails (R24)', async () => {
+      const { driver, add, paths } = await atSeven()
+      const steps = [...plans.upgrade.steps, { ...plans.broken.steps[0]!, from: 2, to: 3 }]
+      await driver.switchTo({ ...plans.broken, object: { ...plans.broken.object, version: 3 }, steps })
+      await driver.keepStates('all')
+      const files = [paths.state, join(paths.volumes, 'copy')].flatMap(listSetAside).map(({ path }) => join(path, 'n'))
+      const counts = await Promise.all(files.map(async file => Number(await readFile(file, 'utf8'))))
+      expect([await add(0), counts]).toEqual([seven[1], [700, 70_000, 700, 70_000]])
+    })
 
   it('keeps the old state after the commit, until it may go', async () => {
     const service = await atSeven(plans.upgrade)

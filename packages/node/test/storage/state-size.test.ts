@@ -43,3 +43,12 @@ it('is zero if there is no state yet, and undefined if there are too many files'
   await many.measured()
   expect(many.bytes()).toBeUndefined()
 })
+
+it('includes the volumes of a program (R26)', async () => {
+  for (const folder of ['state/data', 'media/data']) {
+    await mkdir(join(directory, folder), { recursive: true })
+    await writeFile(join(directory, folder, 'note'), 'abc')
+  }
+  const volumes = () => [join(directory, 'media')]
+  expect(await new StateSize({ directory: join(directory, 'state'), volumes, log, now: () => 0 }).measureNow()).toBe(6)
+})

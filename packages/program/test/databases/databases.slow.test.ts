@@ -77,6 +77,16 @@ it('rolls back the first release that declares a database, can return, and delet
   expect(await readdir(path('databases/saved'))).toEqual([])
 })
 
+it('sets the newer rows aside for a state that is older than the database (R26)', async () => {
+  const { database, path, start, migrate, aside } = await setUp('own')
+  await mkdir(path('state/files/0'))
+  await start(1, {})
+  await migrate()
+  database.rows = 'new'
+  await start(0, {})
+  expect([database.rows, await aside()]).toEqual(['old', ['new']])
+})
+
 it('never restores a shared database', async () => {
   const { database, start, migrate } = await setUp('shared')
   await start(1)

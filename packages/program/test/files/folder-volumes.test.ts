@@ -3,13 +3,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { coverageWords } from '@instar/core'
 import { dataPaths, removeDirectory } from '@instar/disk'
-import { expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { beginStateBackup, emptyAdoptedFolder, fillDataFolder } from '../../src/files/state-backup.js'
 import { setOccupant } from '../../src/files/directories.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { rootNamesOf } from '../../src/files/roots.js'
+import { crashAt } from './folders.js'
 
 const { signal } = new AbortController()
 const rolled = { volumes: { media: { kind: 'folder' } } } as const
@@ -152,4 +153,82 @@ it('keeps only the last unused root if upgrades keep their state', async () => {
   }
   await volumes.tidy()
   expect(volumes.roots().sort()).toEqual(programs.slice(1).flatMap(rootNamesOf).sort())
+})
+
+describe('a volume that a restored version lacks (R26)', () => {
+  /** Version 3 adds the volume, which has a file already. The state of each version has its number. */
+  async function upgraded() {
+    const created = create()
+    const { paths, volumes } = created
+    const file = join(paths.volumes, 'media/data/text')
+    const enter = async (version: number, program: Parameters<typeof volumes.enter>[0] = {}) => {
+      fs.mkdirSync(join(paths.state, `files/${version}`), { recursive: true })
+      await volumes.enter(program, { version, space: `${version}` }, signal)
+      return fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : undefined
+    }
+    await enter(1)
+    await enter(2, rolled)
+    fs.writeFileSync(file, 'before')
+    await enter(3, rolled)
+    fs.writeFileSync(file, 'step')
+    return { ...created, enter }
+  }
+
+  it.each([rolled, {}])('returns to its files from before its first use (%#)', async last => {
+    const { enter } = await upgraded()
+    await enter(4, last)
+    expect([await enter(1), await enter(5), await enter(6, rolled)]).toEqual(['before', 'before', 'before'])
+  })
+
+  it('does so after a crash at any step, and a second restore undoes that', async () => {
+    for (let step = 1, hasCrashed = true; hasCrashed; step++) {
+      const { enter } = await upgraded()
+      hasCrashed = await crashAt(step, () => enter(1).then(() => undefined))
+      expect([await enter(1), await enter(3, rolled)], `step ${step}`).toEqual(['before', 'step'])
+    }
+  })
+
+  it('keeps those files as long as an older state exists', async () => {
+    const { paths, volumes, enter } = await upgraded()
+    fs.rmdirSync(join(paths.state, 'files/2'))
+    await volumes.tidy(new Set(['1', '3']))
+    expect([await enter(1), await enter(5), await enter(1), await enter(3, rolled)]).toEqual([
+      'before',
+      'before',
+      'before',
+      'step'
+    ])
+    await volumes.tidy(new Set(['3']))
+    expect(fs.readdirSync(join(paths.volumes, 'media/files'))).toEqual([])
+  })
+
+  it.each([rolled, {}])('is set aside after the restore of a backup (%#)', async last => {
+    const { paths, volumes, enter, setAside } = await upgraded()
+    await enter(4, last)
+    for (const space of ['2', '3', '4']) fs.rmdirSync(join(paths.state, 'files', space))
+    await volumes.loosenAll(4, { version: 1, space: '1' })
+    await enter(1)
+    await volumes.tidy(new Set(['1']))
+    expect([await enter(1), await enter(5, rolled), setAside()]).toEqual([undefined, undefined, ['step']])
+  })
+
+  describe.each(['an old state', 'a backup'])('stays as it is with %s', source => {
+    it.each(['the operator', 'the newest version', 'the restored version'])('if %s keeps it', async keeper => {
+      const { values, volumes, enter } = await upgraded()
+      if (keeper === 'the operator') values['kept.media'] = 'yes'
+      if (keeper === 'the newest version') await enter(4, kept)
+      if (source === 'a backup') await volumes.loosenAll(4, { version: 1, space: '1' })
+      expect(await enter(1, keeper === 'the restored version' ? kept : {})).toBe('step')
+    })
+  })
+})
+
+it('sets aside the root of a release that has failed beside the running one (R24)', async () => {
+  const { volumes, setAside } = create()
+  const program = { image: { digest: 'a' } }
+  for (const space of ['1', 'beside.2.ab']) await volumes.enter(program, { version: 2, space }, signal)
+  fs.writeFileSync(join(volumes.directoryOf(rootNamesOf(program)[0]!), 'data/text'), 'moved in')
+  await volumes.restore({ space: '1', keep: ['1'] }, signal)
+  await volumes.tidy()
+  expect(setAside()).toEqual(['moved in'])
 })

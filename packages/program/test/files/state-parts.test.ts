@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { dataPaths } from '@instar/disk'
@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { occupy, takeSnapshot } from '../../src/files/data-folder.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { beginStateBackup } from '../../src/files/state-backup.js'
-import { assertParts, recordParts } from '../../src/files/state-parts.js'
+import { assertParts, recordParts, sizesOfStates } from '../../src/files/state-parts.js'
 
 const { signal } = new AbortController()
 const program = { volumes: { book: { kind: 'folder' }, media: { kind: 'folder', kept: true } } } as const
@@ -88,3 +88,22 @@ it('puts the lists into a backup', async () => {
   await beginStateBackup(paths.state, path('backup'), signal)
   expect(existsSync(path('backup/parts/old'))).toBe(true)
 })
+
+it('counts the data folder, the volumes and the dumps in the size of a state, but no kept folder (R26)', async () => {
+  const { paths, volumes } = await upgraded()
+  expect(await sizesOfStates([paths.state, ...volumes.directories()], paths.databases, ['old'])).toEqual([9])
+  expect(volumes.partsInUse()).toEqual([join(paths.volumes, 'book')])
+})
+
+it.each(['lost+found', '.instar-peer', '.instar-snapshots'])(
+  'rolls back and backs up an upload named %s (R26)',
+  async name => {
+    const { paths, path, write } = await upgraded()
+    write(`state/data/${name}`, 'upload')
+    await takeSnapshot(paths.state, { from: 'new', to: 'next' }, signal)
+    write(`state/data/${name}`, 'damaged')
+    await occupy(paths.state, { space: 'new' }, signal)
+    await beginStateBackup(paths.state, path('backup'), signal)
+    expect(readFileSync(path(`backup/data/${name}`), 'utf8')).toBe('upload')
+  }
+)

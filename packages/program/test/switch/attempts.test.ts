@@ -1,0 +1,54 @@
+import type { ProgramPlan, StateMeta } from '@instar/core'
+import type { Sandbox } from '@instar/sandbox'
+import { dueToSetAside } from '@instar/simulator-runtime/host'
+import { describe, expect, it } from 'vitest'
+import { canTakeOutsideData, markAttempt, markUnfinished, toOccupation } from '../../src/switch/attempts.js'
+import { image, plainProgram } from '../jobs.js'
+
+const stateAt = (current: number): StateMeta => ({
+  ...{ format: 1, network: '', current, chainId: '', revision: 1, generation: current },
+  spaces: { object: `s${current}`, past: {}, future: {} }
+})
+
+describe('an upgrade that has failed at its second version (R24)', () => {
+  const marked = markUnfinished(
+    markAttempt({ ...stateAt(1), walked: { className: '', meta: stateAt(2) } }, stateAt(3))
+  )!
+  const { walked, ...givenUp } = marked
+
+  it('keeps the state from which it resumes', () => {
+    expect(toOccupation(marked)).toEqual({ space: 's1', keep: ['s1', 's2', 's3'], failed: ['s3'] })
+  })
+
+  it('sets both states aside if it is given up, and only the failed one if it resumes', () => {
+    expect([givenUp, walked!.meta].map(each => Object.fromEntries(dueToSetAside(each)))).toEqual([
+      { s2: 2, s3: 3 },
+      { s3: 3 }
+    ])
+  })
+})
+
+describe('the files of a failed migration (R24)', () => {
+  const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as Sandbox })
+  const volumes = { media: { kind: 'folder' }, db: { kind: 'postgresql' } } as const
+  const values = { 'mount.a': '/a:/a', 'database.db': 'own:postgresql://host/db' }
+  const job = { program: { ...plainProgram, volumes }, values, launcher: createLauncher() }
+  const declaring = (fields: Partial<ProgramPlan>) => ({ program: { ...job.program, ...fields } })
+
+  it('may be deleted if a rollback covers all that it can write', () => {
+    expect(canTakeOutsideData(job)).toBe(false)
+  })
+
+  it.each([
+    ['no sandbox', { launcher: { sandbox: undefined } }],
+    ['sandbox.write', { launcher: createLauncher(['/a']) }],
+    ['a writable mount', { values: { ...values, 'mount.a': '/a:/a:rw' } }],
+    ['a shared database', { values: { 'database.db': 'shared:postgresql://host/db' } }],
+    ['a volume that the operator keeps', { values: { ...values, 'kept.media': 'yes' } }],
+    ['a kept volume', declaring({ volumes: { media: { kind: 'folder', kept: true } } })],
+    ['a direct endpoint', declaring({ endpoints: { sync: { kind: 'direct' } } })],
+    ['a grant', declaring({ image: { ...image, container: { hostNetwork: true } } })]
+  ])('stay with %s', (_, change) => {
+    expect(canTakeOutsideData({ ...job, ...change })).toBe(true)
+  })
+})
