@@ -2,7 +2,8 @@
 // that data. A retry often leaves the same files again, and these are kept only once.
 
 import { randomBytes } from 'node:crypto'
-import { lstatSync, readdirSync } from 'node:fs'
+import { existsSync, lstatSync } from 'node:fs'
+import { link } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { InstarError, invariant, sizeWords } from '@instar/core'
@@ -10,7 +11,9 @@ import { fileHelper, freeBytes, noLinks } from '@instar/disk'
 import { listSetAside, makeAsidePath } from '@instar/simulator-runtime/host'
 import { dataFolderOf, storeOf } from './binding.js'
 import { hasSameFiles } from './compare-folders.js'
-import { directoryOf, findDirectory, inside, isClosed } from './directories.js'
+import { directoryOf, findDirectory } from './directories.js'
+import { fromText, scanOnce, toBytes } from './scan-directory.js'
+import { SnapshotBase } from './snapshot-base.js'
 
 /** Sets the files of a state aside, in a state directory or the directory of a volume. Returns their new path. It is safe to repeat. */
 export async function setFilesAside(directory: string, space: string, version: number): Promise<string | undefined> {
@@ -23,7 +26,7 @@ export async function setFilesAside(directory: string, space: string, version: n
   return path
 }
 
-/** Like {@link setFilesAside}. It then deletes the folders that earlier attempts of the version have left with exactly the same files. */
+/** Like {@link setFilesAside}. The folder then replaces each equal one of the same version, and shares its equal files with the others. */
 export async function setFilesAsideOnce(
   directory: string,
   space: string,
@@ -32,17 +35,45 @@ export async function setFilesAsideOnce(
 ): Promise<void> {
   const newest = await setFilesAside(directory, space, version)
   if (newest === undefined) return
-  for (const { path } of listSetAside(storeOf(directory)).filter(each => each.version === version)) {
-    if (path === newest || !(await hasSameFiles(path, newest, signal))) continue
-    // A partly deleted folder must not look like data.
-    const doomed = directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
-    await noLinks.rename(path, doomed)
-    await noLinks.remove(doomed)
+  for (const path of listAttempts(directory, version).filter(each => each !== newest)) {
+    if (await hasSameFiles(path, newest, signal)) {
+      // A partly deleted folder must not look like data.
+      const doomed = createUnusedPath(directory)
+      await noLinks.rename(path, doomed)
+      await noLinks.remove(doomed)
+    } else {
+      // A failure only costs room.
+      await shareEqualFiles(directory, path, newest, signal).catch(() => undefined)
+    }
+  }
+}
+
+/** Replaces each unshared file of `newest` by a hard link, if `earlier` has an equal file at that path. */
+export async function shareEqualFiles(
+  directory: string,
+  earlier: string,
+  newest: string,
+  signal: AbortSignal
+): Promise<void> {
+  if (fileHelper) return fileHelper.call('shareEqualFiles', directory, earlier, newest, signal)
+  // Another process may still write to such files (`excludeAsBase`).
+  if ([earlier, newest].some(each => lstatSync(each).mtimeMs === 0)) return
+  const [base, rest] = [new SnapshotBase(directory, earlier), () => nextTurn(undefined, { signal })]
+  const [old, entries] = [await scanOnce(earlier, rest), await scanOnce(newest, rest)]
+  for (const entry of entries.values()) {
+    const [kept, target] = [old.get(entry.path), toBytes(fromText(newest) + entry.path)]
+    // Only the first name of a file has this mark, so two files never become one.
+    if (kept?.mark[0] !== 'f' || entry.stats.nlink > 1 || !(await base.equals(entry, target, kept.stats, rest)))
+      continue
+    const next = createUnusedPath(directory)
+    await noLinks.at(toBytes(base.path + entry.path), from => noLinks.at(next, to => link(from, to)))
+    await noLinks.rename(next, target).finally(() => noLinks.remove(next))
   }
 }
 
 /**
- * Checks that a further attempt of a version cannot fill a disk. Each disk needs twice the room that the earlier attempts take on it.
+ * Checks that a further attempt of a version cannot fill a disk. Each disk needs twice the room that the changes of the earlier attempts
+ * take on it.
  *
  * @param directories the directories of all parts of the state
  * @param due the states of earlier attempts that are not set aside yet
@@ -53,39 +84,47 @@ export async function assertRoomForRetry(
   version: number,
   due: readonly string[]
 ): Promise<void> {
-  const paths = directories.flatMap(directory => [
-    ...listSetAside(storeOf(directory)).flatMap(each => (each.version === version ? each.path : [])),
-    ...due.map(space => directoryOf(directory, space))
-  ])
-  const disks = Map.groupBy(paths, path => lstatSync(path, { throwIfNoEntry: false })?.dev)
-  disks.delete(undefined)
-  for (const onDisk of disks.values()) {
-    const [path = ''] = onDisk
-    const [used, free] = [await sizeOfUnshared(onDisk), await freeBytes(dirname(path))]
+  const bytesByDisk = new Map<number, number>()
+  for (const directory of directories) {
+    const paths = [...listAttempts(directory, version), ...due.map(space => directoryOf(directory, space))].filter(
+      existsSync
+    )
+    if (paths.length === 0) continue
+    const store = storeOf(directory)
+    const [{ dev }, free] = [lstatSync(store), await freeBytes(store)]
+    const used = (bytesByDisk.get(dev) ?? 0) + (await sizeOfChanges(paths, dataFolderOf(directory)))
+    bytesByDisk.set(dev, used)
     if (free < 2 * used)
       throw new InstarError(
         'DiskFull',
-        `Earlier attempts of version ${version} have set ${sizeWords(used)} aside, and the disk has only ${sizeWords(free)} free for another one: free some space, or move that data away. \`instar status\` lists it.`,
-        { detail: { path } }
+        `Earlier attempts of version ${version} have set ${sizeWords(used)} aside, and the disk has only ${sizeWords(free)} free for another one: free some space, or move away the data that \`instar status\` lists.`,
+        { detail: { path: store } }
       )
   }
 }
 
-/** Returns the bytes that these files and folders take on the disk, without the files that have a name elsewhere too. */
-export async function sizeOfUnshared(paths: readonly string[]): Promise<number> {
-  if (fileHelper) return fileHelper.call('sizeOfUnshared', paths)
-  const waiting: Buffer[] = paths.map(each => Buffer.from(each))
-  const namesByInode = new Map<number, number>()
-  let bytes = 0
-  for (let path; (path = waiting.pop()) !== undefined;) {
-    const found = lstatSync(path, { throwIfNoEntry: false })
-    if (found === undefined) continue
-    const names = (namesByInode.get(found.ino) ?? 0) + 1
-    if (found.isDirectory() || names >= found.nlink) bytes += found.blocks * 512
-    else namesByInode.set(found.ino, names)
-    if (!found.isDirectory() || isClosed(path)) continue
-    for (const name of noLinks.on(path, folder => readdirSync(folder, 'buffer'))) waiting.push(inside(path, name))
-    await nextTurn()
+/** Estimates the bytes of these dumps and folders, without the files that the folder `data` has with the same size and time. */
+export async function sizeOfChanges(paths: readonly string[], data: string): Promise<number> {
+  if (fileHelper) return fileHelper.call('sizeOfChanges', paths, data)
+  // The estimate skips an entry that the service is replacing, or has closed.
+  const scan = (folder: string) => scanOnce(folder, nextTurn, { onError: () => undefined })
+  const [present, bytesByInode] = [existsSync(data) ? await scan(data) : undefined, new Map<number, number>()]
+  for (const each of paths) {
+    const top = { path: '', stats: lstatSync(each) }
+    for (const { path, stats } of top.stats.isDirectory() ? (await scan(each)).values() : [top]) {
+      const other = present?.get(path)?.stats
+      const isUnchanged = stats.size === other?.size && Math.abs(stats.mtimeMs - other.mtimeMs) < 1
+      if (!isUnchanged) bytesByInode.set(stats.ino, stats.blocks * 512)
+    }
   }
-  return bytes
+  return [...bytesByInode.values()].reduce((sum, each) => sum + each, 0)
+}
+
+function listAttempts(directory: string, version: number): string[] {
+  return listSetAside(storeOf(directory)).flatMap(each => (each.version === version ? each.path : []))
+}
+
+/** No record names this path, so the cleanup after a crash deletes it. */
+function createUnusedPath(directory: string): string {
+  return directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
 }

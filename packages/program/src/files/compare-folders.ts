@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { closing } from '@instar/core'
 import { fileHelper, noLinks } from '@instar/disk'
-import { DirectoryScan, fromText, toBytes, type Entry } from './scan-directory.js'
+import { fromText, scanOnce, toBytes, type Entry } from './scan-directory.js'
 
 const chunkBytes = 512 * 1024
 
@@ -29,13 +29,7 @@ export async function hasSameFiles(
   reserved: readonly string[] = []
 ): Promise<boolean> {
   const rest = (): Promise<void> => nextTurn(undefined, { signal })
-  const onError = (error: unknown): never => {
-    throw error
-  }
-  const scan = (folder: string) =>
-    new DirectoryScan({ from: fromText(folder), reserved, isLive: false, openFiles: undefined, rest, onError }).next(
-      true
-    )
+  const scan = (folder: string) => scanOnce(folder, rest, { reserved })
   try {
     if (fileHelper) return await fileHelper.call('hasSameFiles', one, other, signal, reserved)
     const [left, right] = [await scan(one), await scan(other)]

@@ -175,6 +175,19 @@ export class DirectoryScan {
   }
 }
 
+/** Lists all entries below a folder, with any name. By default, it rejects if it cannot read one. */
+export function scanOnce(
+  folder: string,
+  rest: ScanInit['rest'],
+  options?: Partial<Pick<ScanInit, 'reserved' | 'onError'>>
+): Promise<ReadonlyMap<string, Entry>> {
+  const onError = (error: unknown): never => {
+    throw error
+  }
+  const init = { from: fromText(folder), isLive: false, openFiles: undefined, reserved: [], rest, onError }
+  return new DirectoryScan({ ...init, ...options }).next(true)
+}
+
 /** Converts a path with one character per byte. */
 export function toBytes(path: string): Buffer {
   return Buffer.from(path, 'latin1')

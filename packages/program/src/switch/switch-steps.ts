@@ -134,11 +134,10 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
       await prepareReturn(stateDirectory, before.spaces.object, signal, openFiles)
     }
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
+    await assertRetryFits(runner.place, plan, meta)
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
     if (findOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
-    // The snapshot now shares the unchanged files of earlier attempts, so those do not count.
-    await assertRetryFits(runner.place, plan, meta)
   } catch (thrown) {
     throw unbuildable(thrown, stateDirectory)
   }

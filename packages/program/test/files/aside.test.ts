@@ -4,7 +4,7 @@ import { listSetAside } from '@instar/simulator-runtime/host'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
-import { assertRoomForRetry, setFilesAsideOnce } from '../../src/files/aside.js'
+import { assertRoomForRetry, setFilesAsideOnce, sizeOfChanges } from '../../src/files/aside.js'
 import { occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
 import { setOccupant } from '../../src/files/directories.js'
 import { createTree } from '../jobs.js'
@@ -49,6 +49,22 @@ describe('a failed attempt (R24)', () => {
     const { attempt, paths } = await create('truncate -s 65M large', 8)
     for (const n of [1, 2]) await attempt(`echo ${n} > note`)
     expect(paths().map(path => statSync(join(path, 'large')).nlink)).toEqual([2, 2])
+  })
+
+  it('shares its equal files with an earlier one, and only the others count against a retry', async () => {
+    const { state, paths } = await create('seq 100000 > large')
+    for (const n of [1, 2]) {
+      shell(
+        state,
+        `mkdir -p files; cp -a data files/${n}; echo ${n} > files/${n}/note; touch -d 2020-01-01 files/${n}/note`
+      )
+      await setFilesAsideOnce(state, `${n}`, 2, signal)
+    }
+    expect(paths().map(path => [statSync(join(path, 'large')).nlink, shell(path, 'cat note')])).toEqual([
+      [2, '1\n'],
+      [2, '2\n']
+    ])
+    expect(await sizeOfChanges(paths(), join(state, 'data'))).toBeLessThan(100_000)
   })
 
   it('is set aside on a full disk', needs('root'), async () => {
