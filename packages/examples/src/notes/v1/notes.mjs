@@ -11,6 +11,7 @@ db.exec(`
   PRAGMA journal_mode = WAL;
   CREATE TABLE IF NOT EXISTS notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, done INTEGER NOT NULL DEFAULT 0)`)
 const list = db.prepare('SELECT * FROM notes ORDER BY id')
+// These writes run with `all`, because `get` returns the row even if the commit fails on a full disk.
 const add = db.prepare('INSERT INTO notes (text) VALUES (?) RETURNING *')
 const mark = db.prepare('UPDATE notes SET done = ? WHERE id = ? RETURNING *')
 const toNote = row => ({ ...row, done: row.done === 1 })
@@ -21,11 +22,11 @@ async function answer(request) {
   if (route === 'GET /notes') return [200, list.all().map(toNote)]
   const body = await json(request).catch(() => undefined)
   if (route === 'POST /notes')
-    return typeof body?.text === 'string' ? [201, toNote(add.get(body.text))] : [400, { error: 'text is missing' }]
+    return typeof body?.text === 'string' ? [201, toNote(add.all(body.text)[0])] : [400, { error: 'text is missing' }]
   const [, id] = /^PUT \/notes\/(\d+)\/done$/.exec(route) ?? []
   if (id === undefined) return [404, { error: 'no such route' }]
   if (typeof body !== 'boolean') return [400, { error: 'send true or false' }]
-  const row = mark.get(Number(body), id)
+  const [row] = mark.all(Number(body), id)
   return row === undefined ? [404, { error: 'no such note' }] : [200, toNote(row)]
 }
 

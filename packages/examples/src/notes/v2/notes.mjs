@@ -11,6 +11,7 @@ db.exec(`
   PRAGMA journal_mode = WAL;
   CREATE TABLE IF NOT EXISTS notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, status TEXT NOT NULL DEFAULT 'open')`)
 const list = db.prepare('SELECT * FROM notes ORDER BY id')
+// These writes run with `all`, because `get` returns the row even if the commit fails on a full disk.
 const add = db.prepare('INSERT INTO notes (text) VALUES (?) RETURNING *')
 const move = db.prepare('UPDATE notes SET status = ? WHERE id = ? RETURNING *')
 
@@ -20,11 +21,11 @@ async function answer(request) {
   if (route === 'GET /notes') return [200, list.all()]
   const body = await json(request).catch(() => undefined)
   if (route === 'POST /notes')
-    return typeof body?.text === 'string' ? [201, add.get(body.text)] : [400, { error: 'text is missing' }]
+    return typeof body?.text === 'string' ? [201, add.all(body.text)[0]] : [400, { error: 'text is missing' }]
   const [, id] = /^PUT \/notes\/(\d+)\/status$/.exec(route) ?? []
   if (id === undefined) return [404, { error: 'no such route' }]
   if (!['open', 'doing', 'done'].includes(body)) return [400, { error: 'send open, doing or done' }]
-  const row = move.get(body, id)
+  const [row] = move.all(body, id)
   return row === undefined ? [404, { error: 'no such note' }] : [200, row]
 }
 
