@@ -1,7 +1,7 @@
 // These tests inject faults into the upgrade of a program, while HTTP callers use both versions. Afterwards the notes must equal a model of
 // the acknowledged calls, and exactly one process of the program must run.
 
-import { cp, readFile, writeFile } from 'node:fs/promises'
+import { cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decodeJournal } from '@instar/core'
 import { runInstar } from '@instar/local-network'
@@ -86,13 +86,31 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
     })
   })
 
-  it('loses nothing if the migration fills the disk', needs('root'), async () => {
-    const disk = await mountSmallDisk(peer.dataDirectory, 64)
-    onTestFinished(() => disk.unmount())
-    await cp(`${peer.dataDirectory}.template`, peer.dataDirectory, { recursive: true })
-    await stage.inject('migrate2', 'shift $(($# - 2)); cat /dev/zero > "$1.ballast"; struck; exit 1')
-    await begin({}, () => peer.start())
-    await upgrade(stage.struck)
+  describe('a migration that fills the disk (R24)', needs('root'), () => {
+    async function beginOnSmallDisk(words: string[] = []): Promise<void> {
+      const disk = await mountSmallDisk(peer.dataDirectory, 64)
+      onTestFinished(() => disk.unmount())
+      await cp(`${peer.dataDirectory}.template`, peer.dataDirectory, { recursive: true })
+      await stage.inject('migrate2', 'shift $(($# - 2)); cat /dev/zero > "$1.ballast"; exit 1')
+      await begin({}, () => peer.start({ words }))
+    }
+
+    it('loses nothing, and needs no operator', async () => {
+      await beginOnSmallDisk(['--set', 'sandbox.write=', '--set', `sandbox.read=${stage.faults}`])
+      await upgrade(async () => {
+        await peer.until('has failed', ({ host }) => host.lastError?.includes('No space left') === true)
+        await rm(join(stage.faults, 'migrate2'))
+      })
+      expect(await peer.status()).not.toHaveProperty('setAside')
+    })
+
+    it('leaves its files to the operator if it can write outside its data', async () => {
+      await beginOnSmallDisk()
+      await upgrade(async () => {
+        const { setAside } = await peer.until('has set the files aside', status => status.setAside !== undefined)
+        await rm(join(setAside![0]!.path, 'notes.db.ballast'))
+      })
+    })
   })
 })
 

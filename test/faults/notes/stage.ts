@@ -68,6 +68,7 @@ export async function createNotesStage(language: string) {
   return {
     network,
     peer,
+    faults,
     restore: await keepTemplate(peer),
     /** Injects shell code that runs once, at the command's next start. The code must call `struck` when its fault has taken effect. */
     async inject(command: string, code: string) {
