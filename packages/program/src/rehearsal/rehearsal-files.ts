@@ -11,7 +11,8 @@ import { dataFolderOf } from '../files/binding.js'
 import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
 import { isLarge, makeUpperFolder, prepareSnapshot, sizeOfData, unfinishedFilesOf } from '../files/data-folder.js'
 import { listReservedNames, setOccupant } from '../files/directories.js'
-import { directoriesOf, type ProgramPlace } from '../launch/program-commands.js'
+import type { Environment } from '../launch/environment.js'
+import { directoriesOf } from '../launch/job.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
 interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
@@ -76,14 +77,14 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
 }
 
 /** Returns the bytes of the data in all parts of a copy (R26). */
-export async function sizeOfCopiedData(copy: ProgramPlace): Promise<number> {
+export async function sizeOfCopiedData(copy: Environment): Promise<number> {
   let bytes = 0
   for (const each of directoriesOf(copy)) bytes += await sizeOfData(each)
   return bytes
 }
 
 /** Returns the bytes that a copy and its snapshots take on the disk of its data folder, whose free space the core checks. */
-export async function sizeOfCopyOnDisk(copy: ProgramPlace): Promise<number> {
+export async function sizeOfCopyOnDisk(copy: Environment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0
   for (const each of directoriesOf(copy))

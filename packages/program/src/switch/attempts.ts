@@ -22,7 +22,8 @@ import { assertRoomForRetry } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
 import type { Occupation } from '../files/data-folder.js'
 import { ownMountsOf } from '../launch/own-settings.js'
-import { directoriesOf, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
+import type { ProgramJob, Environment } from '../launch/environment.js'
+import { directoriesOf } from '../launch/job.js'
 
 /** Marks the state that a change is about to build. An upgrade through several versions resumes from `walked`, which needs the mark too. */
 export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
@@ -71,7 +72,7 @@ export function canTakeOutsideData({
 }
 
 /** Whether a disk with data of the program lacks the room that the peer leaves to a running service. */
-export async function isAnyDiskFull(place: ProgramPlace): Promise<boolean> {
+export async function isAnyDiskFull(place: Environment): Promise<boolean> {
   for (const store of directoriesOf(place).map(storeOf).filter(existsSync))
     if ((await freeBytes(store)) < (await spareBytes(store))) return true
   return false
@@ -79,7 +80,7 @@ export async function isAnyDiskFull(place: ProgramPlace): Promise<boolean> {
 
 /** Checks that the retry of an upgrade has room. A rollback and a first attempt always pass. @throws InstarError DiskFull */
 export async function assertRetryFits(
-  place: ProgramPlace,
+  place: Environment,
   { rollBack, steps }: HostPlan,
   meta: StateMeta
 ): Promise<void> {

@@ -8,7 +8,8 @@ import { storeOf } from '../files/binding.js'
 import { discardSnapshot, isLarge } from '../files/data-folder.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
 import { sizesOfStates } from '../files/state-parts.js'
-import { directoriesOf, type ProgramJob, type ProgramPlace } from '../launch/program-commands.js'
+import type { ProgramJob, Environment } from '../launch/environment.js'
+import { directoriesOf } from '../launch/job.js'
 import { databasesOf } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
@@ -24,7 +25,7 @@ export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
 }
 
 /** Removes old states from the record, and sets those aside that have unique writes. The mark stays until the move is on the disk. */
-export async function releaseStates(place: ProgramPlace, record: StateRecord, stay: Stay): Promise<void> {
+export async function releaseStates(place: Environment, record: StateRecord, stay: Stay): Promise<void> {
   const { db, directory, signal } = record.init
   await record.replace({ ...record.meta, kept: keptOf(record.meta, stay) })
   await setDueFilesAside(place, record.meta, signal)
@@ -35,7 +36,7 @@ export async function releaseStates(place: ProgramPlace, record: StateRecord, st
 }
 
 /** Sets aside the files of the marked states that are out of use, in the data folder and in all volumes (R24). It is safe to repeat. */
-export async function setDueFilesAside(place: ProgramPlace, meta: StateMeta, signal: AbortSignal): Promise<void> {
+export async function setDueFilesAside(place: Environment, meta: StateMeta, signal: AbortSignal): Promise<void> {
   for (const [space, version] of dueToSetAside(meta)) {
     await setFilesAsideOnce(place.stateDirectory, space, version, signal)
     await place.volumes?.setAside(space, version, signal)
@@ -67,7 +68,7 @@ export async function saveAllFingerprints(place: Environment): Promise<void> {
 }
 
 /** Lists the old states, with the size of all their parts (R26). A shared file counts for the newest state that has it. */
-export async function listOldStates(place: ProgramPlace, meta: StateMeta): Promise<readonly OldState[]> {
+export async function listOldStates(place: Environment, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
   const sizes = await sizesOfStates(directoriesOf(place), place.databases, spaces)
   return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))

@@ -272,7 +272,12 @@ export async function convert(
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
   try {
     const job = { ...newer, previousVersion: from.current, ...describeUpgrade(init, change) }
-    return await snapshotAndMigrate(runner, job, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
+    return await snapshotAndMigrate(
+      runner,
+      job,
+      { from: from.spaces.object, to: to.spaces.object, isReverse },
+      migrations
+    )
   } catch (error) {
     if (![newer, ...migrations.map(each => each.job)].some(canTakeOutsideData))
       await returnOrDiscard(init, recorded, to.spaces.object)

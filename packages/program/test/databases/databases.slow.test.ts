@@ -32,12 +32,14 @@ async function setUp(use: 'own' | 'shared') {
   const folder = await mkdtemp(join(tmpdir(), 'instar-databases-'))
   const path = (name: string) => join(folder, name)
   for (const name of ['state/files/1', 'release']) await mkdir(path(name), { recursive: true })
-  const runner = new ProgramRunner({
-    launcher: new Launcher({ directory: path('commands'), log: pino({ level: 'silent' }) }),
-    folderOf: async () => path('release'),
-    stateDirectory: path('state'),
-    databases: path('databases')
-  })
+  const runner = new ProgramRunner(
+    createLiveEnvironment({
+      launcher: new Launcher({ directory: path('commands'), log: pino({ level: 'silent' }) }),
+      folderOf: async () => path('release'),
+      stateDirectory: path('state'),
+      databases: path('databases')
+    })
+  )
   onTestFinished(async () => {
     await runner.stop()
     server.close()

@@ -11,6 +11,7 @@ import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
+import { createLiveEnvironment } from '../../src/launch/environment.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { rehearseProgram } from '../../src/rehearsal/rehearse-program.js'
 import type { SampledRead } from '../../src/replay/answer.js'
@@ -35,13 +36,15 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
   for (const path of [paths.state, paths.scratch, release]) await mkdir(path)
   const lines: string[] = []
   const log = pino({}, { write: line => lines.push(line) })
-  const runner = new ProgramRunner({
-    launcher: new Launcher({ directory: paths.commands, log, sandbox: (await findSandbox(paths)).sandbox }),
-    folderOf: () => Promise.resolve(release),
-    stateDirectory: paths.state,
-    onFailed: output => lines.push(...output.lines),
-    volumes: new FolderVolumes(paths, () => ({}))
-  })
+  const runner = new ProgramRunner(
+    createLiveEnvironment({
+      launcher: new Launcher({ directory: paths.commands, log, sandbox: (await findSandbox(paths)).sandbox }),
+      folderOf: () => Promise.resolve(release),
+      stateDirectory: paths.state,
+      onFailed: output => lines.push(...output.lines),
+      volumes: new FolderVolumes(paths, () => ({}))
+    })
+  )
   onTestFinished(() => runner.stop().then(() => rm(paths.root, { recursive: true })))
   const program: ProgramPlan = {
     ...{ bundle: '', run: writer, ready: ['test', '-s', '{media}/log'], migrate },

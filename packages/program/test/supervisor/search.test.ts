@@ -251,7 +251,7 @@ class Boot {
   }
 }
 
-function play(story: Story, rules = ask): void {
+function play(story: Story, rules: typeof ask): void {
   let boot = new Boot(story, rules, false)
   for (const [action, pick] of story.actions) {
     boot.act(action, pick)
@@ -264,7 +264,10 @@ it(
   'no order of events repeats a migration, or lets half-migrated data commit (R25)',
   { timeout: propertyTimeout(60_000) },
   () => {
-    fc.assert(fc.property(stories, play), { numRuns: propertyRuns(2000) })
+    fc.assert(
+      fc.property(stories, each => play(each, ask)),
+      { numRuns: propertyRuns(2000) }
+    )
   }
 )
 

@@ -77,7 +77,9 @@ it.each([
   const program = programOf({ overlap: true })
   const launcher = { sandbox: {} as Sandbox }
   const place = { launcher, program, process: mainProcessOf(program), stateDirectory, folderOf: async () => folder }
-  const writable = async () => (await viewOfProgram({ ...place, values: {} }, program.run)).reach.write?.length
+  const writable = async () =>
+    (await viewOfProgram({ ...place, shownDirectory: stateDirectory, outsideAccess: 'write', values: {} }, program.run))
+      .reach.write?.length
   expect([decide({}), await writable()]).toEqual([{ overlaps: true }, 0])
   await use()
   expect([decide({}), await writable()]).toEqual([{ whyNoOverlap: 'the data folder is adopted, or has files' }, 1])
