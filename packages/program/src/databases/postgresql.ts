@@ -1,14 +1,15 @@
 // Saves and restores a PostgreSQL database with the machine's pg_dump, pg_restore and psql. A restore first empties the database, because
 // `pg_restore --clean` leaves newer tables behind, and doubles the rows of a table that it cannot drop. The database itself is never dropped,
-// so it keeps its settings, and its user needs no right to create databases.
+// so its user needs no right to create databases. postgresql-rights.ts restores its rights and settings.
 //
 // PostgreSQL writes some dumps that it cannot restore (findings/postgresql-dumps-a-check-that-it-cannot-restore.sh). So emptying and restoring
 // are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
 
-import { readFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { explainingLine } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
+import { buildPropertiesScript, resetBuiltInRights, resetDefaultRights } from './postgresql-rights.js'
 
 /** What the peer does with one database. Each method throws if its command fails. */
 export interface DatabaseTools {
@@ -36,23 +37,36 @@ export function createPostgresql(
   const connection = ['--no-password', `--dbname=${address}`]
   const quiet = ['--no-psqlrc', '--quiet', '--output=/dev/null', '--set=ON_ERROR_STOP=1', '--set=VERBOSITY=terse']
   const psql = (...words: string[]) => ['psql', ...connection, ...quiet, '-c', settings, ...words]
-  const replace = (file: string, option: string, first: string, last: string): Promise<void> => {
-    const before = ['-c', 'begin', '-c', first, '-c', dropAll, `--file=${file}.sql`, '-c', prepareTimescale]
+  const replace = (file: string, option: string, first: string, last: string, ...more: string[]): Promise<void> => {
+    const emptying = ['begin', first, resetDefaultRights, dropAll, resetBuiltInRights].flatMap(each => ['-c', each])
+    // Only a superuser may change the settings of an extension that the session has not loaded yet.
+    const before = [...emptying, `--file=${file}.sql`, ...more, '-c', prepareTimescale]
     return run(['sh', '-ec', pipeDump, 'sh', file, option, ...psql(...before, '--file=-', '-c', last)], file)
   }
   async function query(sql: string, file: string): Promise<string> {
     await run(psql('--no-align', '--tuples-only', `--output=${file}`, '-c', `set names 'utf8'`, '-c', sql), file)
     return (await noLinks.on(file, pinned => readFile(pinned, 'utf8'))).trim()
   }
+  async function restore(file: string): Promise<void> {
+    await run(['sh', '-ec', printProperties, 'sh', file, ...connection], file)
+    // The scripts have the encoding of the database.
+    const load = (name: string) => noLinks.on(`${file}.${name}`, pinned => readFile(pinned, 'latin1'))
+    const script = buildPropertiesScript(await load('saved'), await load('present'))
+    await noLinks.on(`${file}.saved`, pinned => writeFile(pinned, script, 'latin1'))
+    const properties = `--file=${file}.saved`
+    try {
+      await replace(file, '--single-transaction', lockRestores, assertCommitted, properties)
+    } catch (thrown) {
+      // A release that has failed at its start has often changed no row.
+      await run(['sh', '-ec', compareDump, 'sh', file, ...connection], file).catch(() => {
+        throw thrown
+      })
+      await run(psql('-c', 'begin', properties, '-c', 'commit'), file)
+    }
+  }
   return {
     save: file => run(['pg_dump', ...connection, '--format=custom', '--lock-wait-timeout=10s', `--file=${file}`], file),
-    restore: file =>
-      replace(file, '--single-transaction', lockRestores, assertCommitted).catch((thrown: unknown) =>
-        // A release that has failed at its start has often changed nothing.
-        run(['sh', '-ec', compareDump, 'sh', file, ...connection], file).catch(() => {
-          throw thrown
-        })
-      ),
+    restore,
     assertPermitted: () => run(psql('-c', failIfAny(obstacles))),
     assertRestorable: file => replace(file, '--schema-only', forbidCommit, 'rollback'),
     assertEmpty: () => run(psql('-c', failIfAny(`select format('it contains %s', oid::regclass) from ${tables}`))),
@@ -86,6 +100,13 @@ sed -E "$first d" "$dump.list" > "$dump.rest"
 pg_restore --use-list="$dump.first" --file="$dump.sql" "$dump"
 pg_restore --use-list="$dump.rest" "$option" --file=- "$dump" | "$@"`
 
+/** Writes the two scripts that `buildPropertiesScript` compares. */
+const printProperties = `dump=$1; shift
+pg_restore --create --list --file="$dump.list" "$dump"
+sed -E '/^[0-9]+; 0 0 ACL - DATABASE /!d' "$dump.list" > "$dump.first"
+pg_restore --create --use-list="$dump.first" --file="$dump.saved" "$dump"
+pg_dump "$@" --create --schema-only --exclude-schema='*' --no-blobs --lock-wait-timeout=10s --file="$dump.present"`
+
 /** Succeeds if a database has exactly the content of a dump. Each script of pg_restore has a random key, which the hash leaves out. */
 const compareDump = String.raw`dump=$1; shift
 pg_dump "$@" --format=custom --lock-wait-timeout=10s --file="$dump.now"
@@ -118,7 +139,9 @@ const prepareTimescale = `do $$ declare home regnamespace; begin
   insert into restoring default values;
 end $$`
 
-const settings = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0`
+/** A release may have given the database other values. */
+const settings = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0;
+  set default_transaction_read_only = off; set idle_in_transaction_session_timeout = 0`
 
 const schemas = `pg_namespace where nspname !~ '^pg_' and nspname <> 'information_schema'`
 
@@ -134,8 +157,17 @@ const obstacles = `
   union all select format('only a superuser can create the extension %s, so bind one', name)
     from pg_available_extension_versions where installed and superuser and not trusted and current_setting('is_superuser') = 'off'`
 
-/** A dump expects the schema `public` as a new database has it. A schema that is part of an extension goes only with that extension. */
-const dropAll = `do $$ declare command text; begin
+/**
+ * A dump expects the schema `public` as a new database has it. Before PostgreSQL 15, a dump lacks its owner and may lack the rights of
+ * all users on it, so those stay. A schema that is part of an extension goes only with that extension.
+ */
+const dropAll = `do $$ declare command text; rights text; begin
+  if current_setting('server_version_num')::int >= 150000 then
+    rights = 'grant usage on schema public to public; alter schema public owner to pg_database_owner';
+  else
+    select format('%s alter schema public owner to %s', (select string_agg(format('grant %s on schema public to public;', privilege_type), '')
+      from aclexplode(nullif(nspacl, '{}')) where grantee = 0), nspowner::regrole) into rights from pg_namespace where nspname = 'public';
+  end if;
   for command in select format('drop extension if exists %I cascade', extname) from pg_extension
       where oid in (select refobjid from pg_depend where classid = 'pg_namespace'::regclass and deptype = 'e')
     union all select format('drop schema if exists %I cascade', nspname) from ${schemas}
@@ -143,8 +175,7 @@ const dropAll = `do $$ declare command text; begin
   loop execute command; end loop;
   perform lo_unlink(oid) from pg_largeobject_metadata;
   create schema public;
-  grant usage on schema public to public;
-  if current_setting('server_version_num')::int >= 150000 then alter schema public owner to pg_database_owner; end if;
+  execute coalesce(rights, '');
   comment on schema public is 'standard public schema';
 end $$`
 

@@ -1,0 +1,114 @@
+// Rights and settings are part of a state (R26). A dump describes them as differences from a new database. So a restore first resets the
+// rights of all objects that it cannot drop.
+//
+// A dump also has the *properties* of the database itself: its owner, rights, settings and connection limit. pg_restore applies them only to
+// a database that it creates, and under the old name. So this file rewrites their statements, and keeps those that change something.
+
+/** One statement about the database, cut at the database's name. */
+interface Property {
+  readonly head: string
+  readonly tail: string
+}
+
+const identifier = String.raw`(?:(?:"[^"]*")+|\w+)`
+const roleHead = `ALTER ROLE ${identifier} IN`
+const propertyPattern = new RegExp(
+  `^((?:CREATE|ALTER|${roleHead}|(?:GRANT|REVOKE) [A-Z, ]+ ON) DATABASE) (${identifier}) (.+)`,
+  's'
+)
+const settingPattern = new RegExp(`^SET ${identifier}`)
+
+/**
+ * Returns a script that gives a database its saved properties. It skips, with a warning, each statement that the server does not allow.
+ * A release has the same user, so it cannot have made such a change. An administrator's change must not block a rollback.
+ *
+ * @param saved a script of `pg_restore --create`, without objects
+ * @param present such a script for the database as it is now
+ */
+export function buildPropertiesScript(saved: string, present: string): string {
+  const [wanted, found] = [findProperties(saved), findProperties(present)]
+  const toStatement = ({ head, tail }: Property): string => `${head} ${found.name} ${tail}`
+  const without = (all: readonly Property[], others: readonly Property[]): Property[] =>
+    all.filter(each => !others.map(toStatement).includes(toStatement(each)))
+  const undone = without(found.settings, wanted.settings).flatMap(toReset)
+  const statements = [...undone, ...without(wanted.settings, found.settings)].map(toStatement)
+  const grants = wanted.grants.map(toStatement)
+  if (grants.join() !== found.grants.map(toStatement).join()) statements.push(resetRights(databaseRights), ...grants)
+  return [...wanted.syntax, 'set client_min_messages = warning', ...statements.map(unlessRefused), ''].join(';\n')
+}
+
+function findProperties(script: string) {
+  // The first alternative skips white space, comments, and commands for psql.
+  const parts = script.matchAll(/(?:\s|(?:--|\\).*)|((?:'[^']*'|"[^"]*"|[^;'"])+);/g)
+  const statements = Array.from(parts, ([, statement = '']) => statement)
+  const all = statements.map(statement => {
+    const [, head = '', name = '', tail = ''] = propertyPattern.exec(statement) ?? []
+    return { head, name, tail }
+  })
+  const name = all.find(each => each.head === 'CREATE DATABASE')?.name
+  if (name === undefined) throw new Error('its dump names no database')
+  return {
+    name,
+    syntax: statements.filter(each => /^SET (client_encoding|standard_conforming_strings) /.test(each)),
+    settings: all.filter(each => each.head.startsWith('ALTER')),
+    grants: all.filter(each => /^(GRANT|REVOKE)/.test(each.head))
+  }
+}
+
+/** The owner needs no reset, because each dump names one. */
+function toReset({ head, tail }: Property): Property[] {
+  if (tail.startsWith('CONNECTION LIMIT')) return [{ head, tail: 'CONNECTION LIMIT = -1' }]
+  if (tail.startsWith('IS_TEMPLATE')) return [{ head, tail: 'IS_TEMPLATE = false' }]
+  const setting = settingPattern.exec(tail)?.[0]
+  return setting === undefined ? [] : [{ head, tail: `RE${setting}` }]
+}
+
+/** The server of a restored backup may also lack a role or a setting. */
+function unlessRefused(statement: string): string {
+  const block = `begin ${statement};
+    exception when insufficient_privilege or undefined_object or invalid_name or invalid_parameter_value then
+    raise warning 'A right or setting of the database was not restored, so ask its administrator: %', sqlerrm; end`
+  return `do E'${block.replace(/['\\]/g, '$&$&')}'`
+}
+
+/** @param objects selects the words before GRANT, the words after the privilege, the owner, and the present and initial ACL */
+function resetRights(objects: string): string {
+  const difference = (verb: string, toGrantee: string, acl: string, other: string): string => `
+    for command in select format('%s ${verb} %s %s ${toGrantee}', prefix, privilege_type, target,
+        case grantee when 0 then 'public' else grantee::regrole::text end)
+      from (${objects}) as objects (prefix, target, owner, present, initial),
+        lateral (select * from aclexplode(nullif(${acl}, '{}')) except select * from aclexplode(nullif(${other}, '{}'))) as rights
+      where present <> initial and pg_has_role(owner, 'usage')
+    loop execute command; end loop;`
+  return `do $$ declare command text; begin
+    ${difference('revoke', 'from %s cascade', 'present', 'initial')}
+    ${difference('grant', 'to %s', 'initial', 'present')}
+  end $$`
+}
+
+const databaseRights = `select '', format('on database %I', datname), datdba, datacl, acldefault('d', datdba)
+  from pg_database where datname = current_database()`
+
+/** These would apply to each restored object. Those of a single schema end with that schema. */
+const defaultRights = `select 'alter default privileges for role ' || defaclrole::regrole, 'on ' || kind, defaclrole, defaclacl,
+    acldefault(translate(letter, 'S', 's')::"char", defaclrole)
+  from pg_default_acl join (values ('r', 'tables'), ('S', 'sequences'), ('f', 'functions'), ('T', 'types'), ('n', 'schemas'),
+    ('L', 'large objects')) as kinds (letter, kind) on letter = defaclobjtype::text where defaclnamespace = 0`
+
+/** A release with a superuser can change these. The schema pg_catalog has the id 11. */
+const builtInRights = `select '', target, owner, acl, coalesce(initprivs, acldefault(kind::"char", owner)) from (
+    select tableoid, oid, 0, 'on ' || oid::regclass, 'r', relowner, relacl from pg_class where relnamespace = 11
+    union all select pg_class.tableoid, oid, attnum, format('(%I) on %s', attname, oid::regclass), 'c', relowner, attacl
+      from pg_class join pg_attribute on attrelid = oid where relnamespace = 11
+    union all select tableoid, oid, 0, 'on routine ' || oid::regprocedure, 'f', proowner, proacl from pg_proc where pronamespace = 11
+    union all select tableoid, oid, 0, 'on type ' || oid::regtype, 'T', typowner, typacl from pg_type where typnamespace = 11
+    union all select tableoid, oid, 0, format('on language %I', lanname), 'l', lanowner, lanacl from pg_language where lanispl
+    union all select tableoid, oid, 0, 'on schema pg_catalog', 'n', nspowner, nspacl from pg_namespace where oid = 11
+  ) as objects (classoid, objoid, objsubid, target, kind, owner, acl) left join pg_init_privs using (classoid, objoid, objsubid)
+  where acl is not null`
+
+/** Resets the default privileges. Run it before a restore creates any object. */
+export const resetDefaultRights = resetRights(defaultRights)
+
+/** Resets the rights on PostgreSQL's own objects. Run it after all other objects are dropped. */
+export const resetBuiltInRights = resetRights(builtInRights)
