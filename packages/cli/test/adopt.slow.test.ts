@@ -3,6 +3,7 @@ import { mkdtemp, readdir, readFile, realpath, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { needs } from '../../../test/fixtures/needs.js'
 import { instarHere } from './in-process.js'
 
 /** Runs a script beside the folders `data`, `disk` and `other`, and then creates a network that adopts `data`. */
@@ -46,3 +47,15 @@ test.each([
   expect(err).toMatch(message)
   expect(await readdir(join(cwd, 'peer')).catch(() => [])).toEqual([])
 })
+
+test.each(['data', 'disk/photos'])(
+  'refuses to adopt while a container has mounted %s (R27)',
+  needs('Linux', 'root'),
+  async folder => {
+    const container = `mount --bind ${folder} other; echo $$; exec sleep 60 >&- 2>&-`
+    const { cwd, err } = await adopt(`(unshare --mount sh -c '${container}' &) | cat > pid`, '--adopt media=disk')
+    const pid = Number(await readFile(join(cwd, 'pid'), 'utf8'))
+    process.kill(pid)
+    expect(err).toMatch(new RegExp(`process ${pid} uses .* so stop its container first`))
+  }
+)

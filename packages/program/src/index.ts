@@ -20,7 +20,7 @@ export { DirectoryCopy } from './files/copy-directory.js'
 export { isClosed, syncTree } from './files/directories.js'
 export { FolderVolumes } from './files/folder-volumes.js'
 export { assertNotMixed, dataFolderProblem, findStamp, identityOf, isStampCurrent, writeStamp } from './files/stamp.js'
-export { adoptDirectory } from './files/adopted.js'
+export { adoptDirectory, assertUnused } from './files/adopted.js'
 export {
   assertReplaceable,
   type BackedUpFolder,

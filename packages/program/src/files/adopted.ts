@@ -6,6 +6,7 @@ import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promise
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { fileHelper, isInside, removeDirectory, syncPath } from '@instar/disk'
+import { findContainerUse } from '@instar/sandbox'
 import { readStateMeta } from '@instar/simulator-runtime/host'
 import { whyNotRestorable } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
@@ -79,8 +80,13 @@ export async function claim(root: string, stateDirectory: string): Promise<void>
   await writeClaim(root, stateDirectory, 0)
 }
 
-/** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */
-export async function assertUnused(root: string): Promise<void> {
+/**
+ * Refuses a folder that a container has mounted (R27), or in which a process has a file open. Processes that have ended, or that this user
+ * cannot see, are skipped.
+ */
+export async function assertUnused(root: string, containers: 'all' | 'writers' = 'all'): Promise<void> {
+  const use = findContainerUse(root, containers)
+  if (use !== undefined) throw new Error(use)
   const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
   for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
     const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))

@@ -16,7 +16,7 @@ import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:
 import { basename, dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
 import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
-import { isSubordinateId } from '@instar/sandbox'
+import { findContainerUse, isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listSetAside, type SetAside } from '@instar/simulator-runtime/host'
 import { setFilesAsideOnce } from './aside.js'
@@ -162,7 +162,8 @@ export class FolderVolumes {
   assertBindable(values: ConfigValues): void {
     const present = this.#config()
     for (const name of namesIn({ ...present, ...values })) {
-      const flaw = values[prefix + name] === present[prefix + name] ? undefined : this.#flawOf(name, values)
+      if (values[prefix + name] === present[prefix + name]) continue
+      const flaw = this.#flawOf(name, values) ?? findContainerUse(this.#wanted(name, values), 'writers')
       if (flaw !== undefined)
         throw new InstarError('BadInput', `The folder of the volume ${name} was not changed, because ${flaw}.`)
     }

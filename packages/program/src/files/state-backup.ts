@@ -63,9 +63,9 @@ export async function beginStateBackup(
 /** Checks that no process uses a state, and that a restore would not mix files in an adopted folder. @throws InstarError BadInput */
 export async function assertReplaceable(directory: string, folder: BackedUpFolder | undefined): Promise<void> {
   try {
-    await assertUnused(resolve(directory))
+    await assertUnused(resolve(directory), 'writers')
     if (folder?.isAdopted !== true) return
-    await assertUnused(folder.path)
+    await assertUnused(folder.path, 'writers')
     const isEmpty = !noLinks.list(folder.path).some(isOfService)
     if (!isEmpty && !(await owns(directory, folder)))
       throw new Error(`its files belong in ${folder.path}, which is not empty, so move that folder away first`)

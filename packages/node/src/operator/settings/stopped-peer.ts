@@ -1,9 +1,10 @@
 import { mkdir } from 'node:fs/promises'
-import { grantPattern, InstarError, maybeParseJson } from '@instar/core'
+import { grantPattern, InstarError, maybeParseJson, messageOf } from '@instar/core'
 import { dataPaths, isThere, realPathOf } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import {
   adoptDirectory,
+  assertUnused,
   boundFolders,
   ContainerFiles,
   FolderVolumes,
@@ -109,6 +110,10 @@ export async function adoptFolders(
   const values = file.after({ set: Object.fromEntries(named) })
   const present = new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values)
   present.assertBindable(values)
+  for (const folder of Object.values(how.volumes))
+    await assertUnused(realPathOf(folder)).catch((cause: unknown) => {
+      throw new InstarError('BadInput', `The folder ${folder} cannot be adopted: ${messageOf(cause)}.`, { cause })
+    })
   const hasOwners = [data ?? [], Object.values(how.volumes)].flat().map(realPathOf).some(isShifted)
   if (hasOwners || data === undefined)
     await mkdir(hasOwners ? paths.images : paths.root, { recursive: true, mode: 0o700 })

@@ -1,0 +1,78 @@
+// Reads the mounts of processes. All users may read them, also those of root's containers, whose open files stay hidden.
+
+import { existsSync, readdirSync } from 'node:fs'
+import { join, relative, resolve } from 'node:path'
+import { isInside, realPathOf } from '@instar/disk'
+import { descendantsOf, readProc } from './process-table.js'
+
+/** One line of `/proc/<pid>/mountinfo`. */
+interface Mount {
+  readonly disk: string
+  /** The path on that disk which appears at `at`. */
+  readonly root: string
+  readonly at: string
+  readonly isWritable: boolean
+  /** Says what is mounted over what. It stays the same when a new namespace or a recursive bind mount copies the mount. */
+  readonly identity: string
+}
+
+/**
+ * Says which container has mounted a folder, and what to do (R27). The sandboxes of this process do not count.
+ *
+ * @param which with `writers`, read-only mounts do not count either
+ */
+export function findContainerUse(folder: string, which: 'all' | 'writers'): string | undefined {
+  if (!existsSync('/proc/self/mountinfo')) return undefined
+  const [real, own] = [realPathOf(resolve(folder)), readProc('self/mountinfo', 'utf8')]
+  const seen = new Set([own, ...descendantsOf(process.pid).map(loadTable)])
+  for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
+    const table = loadTable(pid)
+    if (seen.has(table)) continue
+    seen.add(table)
+    const mount = listMountsOfFolder(real, own, table).find(each => which === 'all' || each.isWritable)
+    if (mount !== undefined)
+      return `process ${pid} uses ${folder} through its mount at ${mount.at}, so stop its container first`
+  }
+  return undefined
+}
+
+/** Lists the mounts in the table `other` that reach a folder, and that the table `own` lacks. Both are texts of `mountinfo`. */
+export function listMountsOfFolder(folder: string, own: string, other: string): Mount[] {
+  const known = toMounts(own)
+  const holder = known.toSorted((a, b) => a.at.length - b.at.length).findLast(each => isInside(each.at, folder))
+  if (holder === undefined) return []
+  const onDisk = join(holder.root, relative(holder.at, folder))
+  return toMounts(other).filter(({ disk, root, at, isWritable, identity }) => {
+    if (disk !== holder.disk || root.endsWith('//deleted') || known.some(each => each.identity === identity))
+      return false
+    if (isInside(onDisk, root)) return true
+    // Monitors mount the whole machine, and systemd mounts folders such as /home over themselves. Neither uses the data below.
+    const source = join(holder.at, relative(holder.root, root))
+    return isWritable && isInside(holder.root, root) && isInside(root, onDisk) && source !== '/' && source !== at
+  })
+}
+
+function loadTable(pid: number): string {
+  try {
+    return readProc(`${pid}/mountinfo`, 'utf8')
+  } catch (error) {
+    // A process that is ending has no mounts.
+    if ((error as NodeJS.ErrnoException).code === 'EINVAL') return ''
+    throw error
+  }
+}
+
+function toMounts(table: string): Mount[] {
+  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
+  const mounts = new Map(
+    Array.from(table.matchAll(/^(\d+) (\d+) (\S+) (\S+) (\S+) (r[ow])/gm), line => {
+      const [, id, parentId, disk = '', root = '', at = '', access] = line
+      return [id, { parentId, disk, root: decode(root), at: decode(at), isWritable: access === 'rw' }]
+    })
+  )
+  return Array.from(mounts.values(), ({ parentId, ...mount }) => {
+    const parent = mounts.get(parentId)
+    const covered = parent && [parent.disk, join(parent.root, relative(parent.at, mount.at))]
+    return { ...mount, identity: JSON.stringify([mount.disk, mount.root, covered]) }
+  })
+}
