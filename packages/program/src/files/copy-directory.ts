@@ -8,6 +8,7 @@ import { linkSync, lstatSync } from 'node:fs'
 import { chmod, link, mkdir, symlink } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { errorCodeOf } from '@instar/core'
 import { fileHelper, maybeSyncFileSystem, noLinks, spareBytes, type FileHelper } from '@instar/disk'
 import { copyAccess, copyAttributes } from './attributes.js'
 import { assertRoomFor, chunkBytes, copyContents } from './copy-file.js'
@@ -33,6 +34,8 @@ export interface DirectoryCopyInit {
   readonly flushesEarly?: boolean
   /** For a snapshot: the earlier one with which it shares unchanged files. */
   readonly base?: SnapshotBase | undefined
+  /** A further base, for a disk that has no room for the other files. */
+  readonly fallbackBase?: SnapshotBase | undefined
   /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
   readonly isDurable?: boolean
   /** Without it, the rounds compare the contents of all files that have changed in the last seconds. */
@@ -82,6 +85,7 @@ export class DirectoryCopy {
   #flushed = Promise.resolve(true)
   #flushAtMs = Infinity
   #isLast = false
+  #lacksRoom = false
 
   constructor(init: DirectoryCopyInit) {
     this.#init = init
@@ -137,8 +141,7 @@ export class DirectoryCopy {
     // A database deletes its log when it stops. The disk can free those blocks while the database is compared.
     await allEnded([this.#remove(gone.reverse()), this.#each(inPlace, 1, update)])
     await this.#each(folders, 1, update)
-    const copied = await this.#share(others)
-    await this.#assertRoom(copied.filter(each => !this.#isOwn(each.path)))
+    const copied = await this.#fit(await this.#share(others, this.#init.base))
     const { small = [], large = [] } = Object.groupBy(copied, each =>
       each.stats.size > chunkBytes ? 'large' : 'small'
     )
@@ -163,9 +166,19 @@ export class DirectoryCopy {
       await noLinks.on(this.#target(path), folder => chmod(folder, (stats.mode & 0o7777) | added))
   }
 
-  async #assertRoom(entries: readonly Entry[]): Promise<void> {
-    const { from, to, leavesRoom } = this.#init
-    if (leavesRoom === true && !this.#isLast) await assertRoomFor(entries, from, to, await spareBytes(to))
+  /** Returns the entries to copy. If they do not fit on the disk, it shares files with the fallback base. @throws InstarError DiskFull */
+  async #fit(entries: readonly Entry[]): Promise<readonly Entry[]> {
+    const { from, to, leavesRoom, fallbackBase } = this.#init
+    const rest = this.#lacksRoom ? await this.#share(entries, fallbackBase) : entries
+    const added = rest.filter(each => !this.#isOwn(each.path))
+    try {
+      if (leavesRoom === true && !this.#isLast) await assertRoomFor(added, from, to, await spareBytes(to))
+      return rest
+    } catch (thrown) {
+      if (this.#lacksRoom || errorCodeOf(thrown) !== 'DiskFull') throw thrown
+      this.#lacksRoom = true
+      return this.#fit(rest)
+    }
   }
 
   async #sync(): Promise<void> {
@@ -178,8 +191,7 @@ export class DirectoryCopy {
   }
 
   /** Links the files that the base has too. Returns the other entries. */
-  async #share(entries: readonly Entry[]): Promise<readonly Entry[]> {
-    const { base } = this.#init
+  async #share(entries: readonly Entry[], base: SnapshotBase | undefined): Promise<readonly Entry[]> {
     if (base === undefined) return entries
     // A database may write to its file when it stops, and callers would then wait for a whole copy.
     const isBusy = ({ stats }: Entry): boolean => stats.size > chunkBytes && this.#scan.open?.has(stats.ino) === true
@@ -206,7 +218,7 @@ export class DirectoryCopy {
   async #isLinked(entry: Entry, base: SnapshotBase, existing: Buffer, target: Buffer): Promise<boolean> {
     const [{ path, stats }, kept] = [entry, lstatSync(existing, { throwIfNoEntry: false })]
     const [fingerprint, isNew] = [fingerprintOf(entry), !this.#shared.has(path)]
-    if (kept === undefined) return false
+    if (kept === undefined || (isNew && base.isSetAside(entry, kept))) return false
     if (!base.knows(fingerprint, stats, kept)) {
       if (stats.size !== kept.size || (isNew && base.hasOtherNames(entry, kept))) return false
       await this.#flush(entry)

@@ -152,7 +152,8 @@ export async function prepareSnapshot(
     const [threads, base] = [how.isDurable ? new CompareThreads() : undefined, SnapshotBase.find(stateDirectory)]
     takePrepared(stateDirectory)
     prepared.set(stateDirectory, { copy, isLive, threads, atMs: performance.now() })
-    const done = await copy.catchUp({ ...how, signal, threads, base, flushesEarly: isLive })
+    const fallbackBase = SnapshotBase.findAside(stateDirectory)
+    const done = await copy.catchUp({ ...how, signal, threads, base, fallbackBase, flushesEarly: isLive })
     if (how.isDurable && done.files > 0) await reserveRoomForSwap(stateDirectory, 256 * 1024 + 16 * done.files)
     return done
   } catch (thrown) {

@@ -1,13 +1,16 @@
 // A snapshot shares its unchanged files with the newest earlier one, its *base*, through hard links (decision 36). Only snapshots share
 // files, and a shared file never changes.
 //
+// The operator may change data that is set aside, so a later snapshot shares no file with it (R26). The exception is a disk without room for
+// another copy, which must not block a repair.
+//
 // The peer remembers a fingerprint of each path with its mark (scan-directory.ts), so it need not read an unchanged file. A power loss can
 // change a file and keep its mark. So the fingerprints survive only a clean stop, and without them the peer compares contents.
 
 import { hash } from 'node:crypto'
 import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
 import { statfs, utimes } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { fileHelper, maybeSyncFileSystem, noLinks, replaceFile } from '@instar/disk'
 import { extendedAttributesOf } from './attributes.js'
 import { dataFolderOf, storeOf } from './binding.js'
@@ -17,6 +20,9 @@ import { fromText, toBytes, type Entry } from './scan-directory.js'
 
 /** A plain copy of a smaller folder takes only a moment. */
 export const large = { entries: 2000, bytes: 64 * 1024 * 1024 }
+
+/** The modification time of a state that a rollback has left. */
+const leftAtMs = 1000
 
 /** The fingerprints for each state directory. The first one stands for the snapshot that they describe. */
 const remembered = new Map<string, Float64Array>()
@@ -32,17 +38,26 @@ export class SnapshotBase {
   readonly path: string
   readonly #known: ReadonlySet<number>
   readonly #all: readonly string[]
+  readonly #aside: readonly string[]
 
-  constructor(directory: string, snapshot: string) {
+  constructor(directory: string, snapshot: string, sharesAside = false) {
     this.path = fromText(snapshot)
-    this.#known = new Set(isRemembered(directory, snapshot) ? remembered.get(directory) : [])
-    this.#all = snapshotsOf(directory).map(fromText)
+    this.#known = new Set(!sharesAside && isRemembered(directory, snapshot) ? remembered.get(directory) : [])
+    const aside = listAside(directory).map(fromText)
+    this.#all = [...snapshotsOf(directory).map(fromText), ...(sharesAside ? aside : [])]
+    this.#aside = sharesAside ? [] : aside
   }
 
   /** Returns the newest snapshot, unless there is none. */
   static find(directory: string): SnapshotBase | undefined {
     const [newest] = snapshotsOf(directory)
     return newest === undefined ? undefined : new SnapshotBase(directory, newest)
+  }
+
+  /** Returns the newest data that is set aside, unless there is none. It may have changed, so no fingerprint counts for it. */
+  static findAside(directory: string): SnapshotBase | undefined {
+    const [newest] = listAside(directory)
+    return newest === undefined ? undefined : new SnapshotBase(directory, newest, true)
   }
 
   get hasFingerprints(): boolean {
@@ -64,9 +79,19 @@ export class SnapshotBase {
 
   /** Whether a file has more names than the snapshots explain. A rollback keeps hard links to other folders, which can change the file. */
   hasOtherNames({ path, stats }: Entry, kept: Stats): boolean {
-    const holders = this.#all.map(each => toBytes(each + path)).filter(each => existsSync(each))
-    return kept.nlink > stats.nlink * holders.filter(each => lstatSync(each).ino === kept.ino).length
+    return kept.nlink > stats.nlink * countHolders(this.#all, path, kept)
   }
+
+  /** Whether data that is set aside has this file too, perhaps under a name that the operator has changed. */
+  isSetAside(entry: Entry, kept: Stats): boolean {
+    if (this.#aside.length === 0 || kept.nlink === 1) return false
+    return countHolders(this.#aside, entry.path, kept) > 0 || this.hasOtherNames(entry, kept)
+  }
+}
+
+function countHolders(folders: readonly string[], path: string, { ino }: Stats): number {
+  return folders.map(each => toBytes(each + path)).filter(each => existsSync(each) && lstatSync(each).ino === ino)
+    .length
 }
 
 /** Notes which files of the data folder a snapshot has. */
@@ -78,6 +103,11 @@ export function remember(directory: string, snapshot: string, fingerprints: Iter
 /** Marks a folder with files that were in the data folder. Another process may still write to them, so they are never shared. */
 export function excludeAsBase(folder: string): Promise<void> {
   return noLinks.on(folder, pinned => utimes(pinned, 0, 0))
+}
+
+/** Marks a state that a rollback has left. It counts as set aside at once, because the next snapshot can come before its move. */
+export function markAsLeft(folder: string): Promise<void> {
+  return noLinks.on(folder, pinned => utimes(pinned, 0, leftAtMs / 1000))
 }
 
 /** Stores the fingerprints for the next start. No service may run any more. */
@@ -137,16 +167,27 @@ function baseOf(directory: string): string {
   return join(storeOf(directory), 'base')
 }
 
-/** Lists all complete snapshots. Those that have most recently matched the data come first. */
+/** Lists the complete snapshots that only the peer uses. Those that have most recently matched the data come first. */
 function snapshotsOf(directory: string): string[] {
+  const found = listCopies(directory).filter(each => !each.isAside)
+  // Only a rename changes a snapshot, and that leaves its modification time alone.
+  return found.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs).map(each => each.path)
+}
+
+/** Lists the folders that are set aside or will be, newest first. */
+export function listAside(directory: string): string[] {
+  const found = listCopies(directory).filter(each => each.isAside)
+  return found.sort((a, b) => b.stats.ctimeMs - a.stats.ctimeMs).map(each => each.path)
+}
+
+function listCopies(directory: string): Array<{ path: string; stats: Stats; isAside: boolean }> {
   const parents = ['files', 'aside'].map(name => join(storeOf(directory), name))
   const paths = [baseOf(directory), ...parents.flatMap(parent => noLinks.list(parent).map(name => join(parent, name)))]
-  const found = paths.flatMap(path => {
+  return paths.flatMap(path => {
     const stats = lstatSync(path, { throwIfNoEntry: false })
-    // Only a rename changes a snapshot, and that leaves its modification time alone.
-    return stats?.isDirectory() === true && stats.mtimeMs > 0 ? { path, ms: stats.mtimeMs } : []
+    if (stats?.isDirectory() !== true || stats.mtimeMs <= 0) return []
+    return { path, stats, isAside: dirname(path) === parents[1] || stats.mtimeMs === leftAtMs }
   })
-  return found.sort((a, b) => b.ms - a.ms).map(each => each.path)
 }
 
 function isRemembered(directory: string, snapshot: string): boolean {

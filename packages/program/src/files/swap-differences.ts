@@ -36,9 +36,11 @@ import {
   type Occupant
 } from './directories.js'
 import { DirectoryScan, fromText, isReplaced, toBytes, type Entry, type OpenFiles } from './scan-directory.js'
-import { fingerprintOf, large, remember, SnapshotBase } from './snapshot-base.js'
+import { fingerprintOf, large, markAsLeft, remember, SnapshotBase } from './snapshot-base.js'
 
 type Entries = ReadonlyMap<string, Entry>
+/** The data folder is side 1, and the snapshot is side 2. */
+type Side = 1 | 2
 
 interface Differences {
   /** The topmost paths that differ. Their numbers in this list are their names while they are gathered. */
@@ -111,7 +113,7 @@ export class SnapshotSwap {
     return this
   }
 
-  /** False if the snapshot can simply move into the data folder. A large one is better swapped, so that it stays the base. */
+  /** False if the snapshot can simply move into the data folder. A large one is better swapped, so that it can be the base. */
   get isNeeded(): boolean {
     const all = [...this.#kept.values()]
     const isLarge = all.length > large.entries || all.reduce((sum, each) => sum + each.stats.size, 0) > large.bytes
@@ -259,6 +261,7 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
     const changed = [...(await place(data, coming, plan, 1)), ...(await place(snapshot, coming, plan, 2))]
     await syncAll([...new Set(changed)].map(toBytes))
     for (const root of [data, snapshot]) await noLinks.remove(join(root, coming))
+    if (plan.to !== `unused.${move}`) await markAsLeft(snapshot)
     await syncAll([data, snapshot])
     await noLinks.rename(snapshot, directoryOf(directory, plan.to))
   }

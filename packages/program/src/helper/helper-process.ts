@@ -6,6 +6,7 @@ import { shareEqualFiles, sizeOfChanges } from '../files/aside.js'
 import { countDifferences, hasSameFiles } from '../files/compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit } from '../files/copy-directory.js'
 import * as dataFolder from '../files/data-folder.js'
+import { deduplicateAside } from '../files/deduplicate-aside.js'
 import { syncTree } from '../files/directories.js'
 import * as imageFiles from '../files/image-files.js'
 import * as owners from '../files/owners.js'
@@ -24,7 +25,7 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
 }
 
 const channel = new Channel(message => process.send?.(message), {
-  ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners },
+  ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners, deduplicateAside },
   ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
   ...{ hasSameFiles, shareEqualFiles, sizeOfChanges },
   ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }

@@ -6,6 +6,7 @@ import { dueToSetAside, oldStates, setAside, spacesOf, unmarkUnique } from '@ins
 import { setFilesAsideOnce } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
 import { discardSnapshot, isLarge } from '../files/data-folder.js'
+import { deduplicateAside } from '../files/deduplicate-aside.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
 import { sizesOfStates } from '../files/state-parts.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
@@ -52,6 +53,7 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
   await job.containers?.tidy()
   await databasesOf(job)?.dropUnused()
   await setDueFilesAside(job, meta, signal)
+  for (const each of directoriesOf(job)) await deduplicateAside(each, signal)
 }
 
 /** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */

@@ -10,9 +10,10 @@ import { budget } from '../../../../test/property-budget.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { dataFolderOf } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
-import { directoryOf } from '../../src/files/directories.js'
+import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
+import { directoryOf, setFilesAside } from '../../src/files/directories.js'
 import { deleteOtherDirectories, maybeDeleteBase, remember } from '../../src/files/snapshot-base.js'
-import { skipAhead, temporary } from './folders.js'
+import { listing, shell, skipAhead, temporary } from './folders.js'
 import { openFiles, start, trial, States } from './states.js'
 
 const { signal } = new AbortController()
@@ -138,4 +139,58 @@ it('no snapshot shares a file that another process had open before a rollback', 
   await states.release()
   writeSync(file, 'late')
   await states.enter('s3')
+})
+
+describe('work on data that is set aside (R26)', needs('Linux', 'root'), () => {
+  async function rollBack(parent: string, script = start) {
+    skipAhead()
+    const states = await States.create(parent, script)
+    states.note()
+    await states.enter('s2')
+    return {
+      states,
+      setAside: () => setFilesAside(states.state, 's3', 3),
+      spoil: () => shell(join(states.state, 'aside/version-3.s3'), 'chown 7 one; chmod 666 two; echo >> a/y'),
+      release: () => states.prepare().then(() => states.release()),
+      failSwitch: async () => {
+        states.kept.delete('s2')
+        await states.enter('s1')
+      }
+    }
+  }
+
+  it.each([
+    ['setAside', 'spoil', 'release'],
+    ['setAside', 'release', 'spoil'],
+    ['release', 'setAside', 'spoil'],
+    ['setAside', 'failSwitch', 'release', 'spoil']
+  ] as const)('never spoils a later snapshot: %s, %s, %s', async (...steps) => {
+    const { states, ...actions } = await rollBack(temporary(tmpdir()))
+    for (const step of steps) await actions[step]()
+    states.run('rm one')
+    await states.enter(states.kept.has('s2') ? 's2' : 's1')
+  })
+
+  it('does not cost a whole copy for each attempt (R24)', async () => {
+    const { states, setAside, release } = await rollBack(temporary(tmpdir()))
+    await setAside().then(release)
+    states.run(trial)
+    await states.enter('s2')
+    await setFilesAside(states.state, 's4', 3)
+    const aside = join(states.state, 'aside')
+    const withoutLinkCounts = () => listing(aside).replaceAll(/^\S+ \d+$/gm, '')
+    const before = withoutLinkCounts()
+    await deduplicateAside(states.state, signal)
+    expect([withoutLinkCounts(), shell(aside, 'stat -c %i */two | uniq | wc -l')]).toEqual([before, '1\n'])
+  })
+
+  it('does not block a repair on a disk without room for another copy', needs('loop devices'), async () => {
+    const path = temporary(tmpdir())
+    const disk = await mountSmallDisk(path, 32)
+    onTestFinished(() => disk.unmount())
+    const { states, setAside, spoil, release } = await rollBack(path, `${start}; yes | head -c 10M > large`)
+    await setAside().then(spoil).then(release)
+    states.run('rm one')
+    await states.enter('s2')
+  })
 })
