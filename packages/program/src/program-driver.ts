@@ -45,6 +45,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import { configOfProgram, Configs, type FacadeDescription } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
+import { findOwnerWarnings } from './files/foreign-owners.js'
 import { askReady } from './processes/ask-checks.js'
 import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './processes/exec.js'
 import { assertMountsFit } from './launch/own-settings.js'
@@ -122,6 +123,7 @@ export class ProgramDriver implements Driver {
   #switches = 0
   #calls = 0
   #warnings: readonly string[] = []
+  #ownerWarnings: readonly string[] = []
   /** Says why the last change of the release did not overlap, although its authors allow that. */
   #noOverlap: string | undefined
   #firstStart: Promise<FirstStartOutcome> | undefined
@@ -152,7 +154,7 @@ export class ProgramDriver implements Driver {
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
     const { leavingWords, started } = this.#init.runner
-    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#warnings]
+    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#warnings, ...this.#ownerWarnings]
     return all.filter(each => each !== undefined)
   }
 
@@ -228,6 +230,7 @@ export class ProgramDriver implements Driver {
     const [result] = await this.#inTurn(
       () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
     )
+    await Promise.all([result, this.#last && this.#findOwnerWarnings(this.#last.program, rehearsal.signal)])
     return result
   }
 
@@ -546,6 +549,7 @@ export class ProgramDriver implements Driver {
       .then(() => this.#init.runner.gate.awaitRunning(tidyAfterMsMax, stop.signal))
       .then(() => oldStates.deleteLeftOvers(program.job, meta, stop.signal))
       .then(() => this.#findWarnings(program))
+      .then(() => this.#findOwnerWarnings(program, stop.signal))
       .catch((err: unknown) =>
         this.#init.log.warn({ err }, 'old states could not be deleted; the next switch tries again')
       )
@@ -555,6 +559,12 @@ export class ProgramDriver implements Driver {
     const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
     for (const warning of found) if (!this.#warnings.includes(warning)) this.#init.log.warn(warning)
     this.#warnings = found
+  }
+
+  async #findOwnerWarnings({ job }: RunningProgram, signal: AbortSignal): Promise<void> {
+    // The snapshot reports a folder that cannot be read.
+    const found = await findOwnerWarnings(job, signal).catch(() => [])
+    if (!signal.aborted) this.#ownerWarnings = found
   }
 
   async #stopTidying(): Promise<void> {
