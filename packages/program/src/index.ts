@@ -6,7 +6,7 @@ export { flawOfMount, ownMountsOf, ownVariablesOf, processNamedBy } from './laun
 export { ProcessHistory } from './processes/process-history.js'
 export { DatabaseWatch } from './databases/database-watch.js'
 export { choicesFor, endpointBoundBy } from './network/endpoint-binding.js'
-export { extendedAttributesOf, loadNativeCode, setExtendedAttributes } from './files/attributes.js'
+export { extendedAttributesOf, loadNativeCode, setExtendedAttributes, setOwner } from './files/attributes.js'
 export {
   bindingFileOf,
   boundFolders,

@@ -154,7 +154,13 @@ export class ProgramDriver implements Driver {
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
     const { leavingWords, started } = this.#init.runner
-    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#warnings, ...this.#ownerWarnings]
+    const all = [
+      leavingWords,
+      this.#noOverlap,
+      ...(started?.processes.warnings ?? []),
+      ...this.#warnings,
+      ...this.#ownerWarnings
+    ]
     return all.filter(each => each !== undefined)
   }
 

@@ -6,7 +6,6 @@ import { createHash, randomBytes, type Hash } from 'node:crypto'
 import { createReadStream, type Stats } from 'node:fs'
 import {
   chmod,
-  lchown,
   link,
   lstat,
   mkdir,
@@ -24,7 +23,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { closing, InstarError, messageOf } from '@instar/core'
 import { replaceFile, toDiskError } from '@instar/disk'
-import { extendedAttributesOf, isWhiteout, makeWhiteout, setExtendedAttributes } from '@instar/program'
+import { extendedAttributesOf, isWhiteout, makeWhiteout, setExtendedAttributes, setOwner } from '@instar/program'
 import { extract, pack, type Header, type Pack } from 'tar-stream'
 import * as z from 'zod'
 
@@ -178,7 +177,7 @@ async function setAttributes(
 ): Promise<void> {
   const at = inFolder(folder, path)
   if (type === 'link' || type === 'character-device') return
-  if (process.geteuid?.() === 0) await lchown(at, uid, gid)
+  await setOwner(at, uid, gid)
   if (type === 'symlink') return
   setExtendedAttributes(at, attributes)
   await utimes(at, mtimeMs / 1000, mtimeMs / 1000)

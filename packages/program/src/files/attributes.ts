@@ -3,15 +3,18 @@
 
 import { isUtf8 } from 'node:buffer'
 import { accessSync, constants, lstatSync, type Stats } from 'node:fs'
-import { chmod, chown, lchown, utimes } from 'node:fs/promises'
+import { chmod, lchown, utimes } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type * as Xattr from '@napi-rs/xattr'
 import { noLinks } from '@instar/disk'
-import { readProc } from '@instar/sandbox'
 
 /** Other attributes belong to the machine's security policy or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
+/** These attributes of a top folder describe that very folder, and not the state in it. */
+const namesOfPlace = /^\w+\.(instar|overlay)\./
+/** Marks a copy whose top has all attributes of the original. Those of Instar 0.4.0 have none, and must not remove a folder's ACL. */
+const completeMark = 'user.instar.complete'
 
 let addon: typeof Xattr | undefined
 // A confined process cannot load native code after it has been locked.
@@ -21,7 +24,7 @@ if (process.platform === 'linux' && process.execArgv.includes('--allow-addons'))
 export async function copyAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
   const { uid, gid, mode, mtimeMs } = noLinks.at(target, entry => lstatSync(entry))
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
-  if (hasOtherOwner) await noLinks.at(target, entry => lchown(entry, wanted.uid, wanted.gid)).catch(unlessForeign)
+  if (hasOtherOwner) await setOwner(target, wanted.uid, wanted.gid)
   if (wanted.isSymbolicLink()) return
   // A directory stays writable until the last round has filled it.
   if ((await replaceExtendedAttributes(target, extendedAttributesOf(source))) || hasOtherOwner || mode !== wanted.mode)
@@ -35,26 +38,73 @@ export type FolderAttributes = [uid: number, gid: number, mode: number, extended
 
 /** Sets them, as far as this process may. */
 export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, extended]: FolderAttributes): Promise<void> {
-  await noLinks.on(folder, pinned => chown(pinned, uid, gid)).catch(unlessForeign)
+  await setFolderOwner(folder, uid, gid)
   await replaceExtendedAttributes(
     folder,
     extended.filter(([name]) => copiedNames.test(name))
   ).catch(unlessForeign)
-  await noLinks.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(unlessForeign)
+  await setFolderMode(folder, mode)
 }
 
-/** Gives a folder the owner and the mode of another one, as far as this process may. Containers change both at the top of a volume. */
-export async function copyAccess(source: string, target: string): Promise<void> {
-  const { uid, gid, mode } = lstatSync(source)
-  // The peer creates its folders in this way. The snapshots of Instar 0.3.0 have kept nothing else.
-  if (uid === process.geteuid?.() && (mode & 0o777) === 0o700 && !isOfContainer(target)) return
-  for (const change of [(pinned: Buffer) => chown(pinned, uid, gid), (pinned: Buffer) => chmod(pinned, mode | 0o700)])
-    await noLinks.on(target, change).catch(unlessForeign)
+/**
+ * Gives the top folder of a state the owner, mode, ACLs and extended attributes of another one, as far as this process may (R26).
+ *
+ * @param live says which of the two is a folder of the service. The others are copies
+ */
+export async function copyAccess(source: string, target: string, live: 'source' | 'target' | 'neither'): Promise<void> {
+  const [{ uid, gid, mode }, folder] = [lstatSync(source), Buffer.from(target)]
+  const wanted = extendedAttributesOf(Buffer.from(source))
+  await setFolderOwner(folder, uid, gid)
+  const isComplete = (live === 'source' || wanted.has(completeMark)) && maybeCopyTopAttributes(wanted, folder)
+  // Only root can move the entries of a write-protected folder.
+  await setFolderMode(folder, process.geteuid?.() === 0 ? mode : mode | 0o700)
+  maybeSetAttribute(folder, completeMark, isComplete && live !== 'target' ? '31' : undefined)
 }
 
-/** Whether this process is the helper, and a folder belongs to another user of its namespace. */
-function isOfContainer(folder: string): boolean {
-  return /^ +1 /m.test(readProc('self/uid_map')) && lstatSync(folder).uid !== 0
+/** Returns whether the folder now has these attributes, and no others. */
+function maybeCopyTopAttributes(wanted: ReadonlyMap<string, string>, folder: Buffer): boolean {
+  const present = extendedAttributesOf(folder)
+  return [...new Set([...wanted.keys(), ...present.keys()])]
+    .filter(name => !namesOfPlace.test(name) && wanted.get(name) !== present.get(name))
+    .map(name => maybeSetAttribute(folder, name, wanted.get(name)))
+    .every(Boolean)
+}
+
+/** Sets or removes one attribute, and returns whether that was possible. */
+function maybeSetAttribute(path: Buffer, name: string, value: string | undefined): boolean {
+  if (process.platform !== 'linux') return false
+  try {
+    if (value === undefined) noLinks.at(path, entry => xattr().removeAttributeSync(entry.toString(), name))
+    else setExtendedAttributes(path, [[name, value]])
+    return true
+  } catch {
+    // The folder is another user's, its disk cannot store the value, or an ACL names a user outside the containers.
+    return false
+  }
+}
+
+async function setFolderOwner(folder: Buffer, uid: number, gid: number): Promise<void> {
+  // Only root can have set a group of which the peer's user is no member. The copy lacks that group, so it must stay.
+  if (process.geteuid?.() !== 0 && process.getgroups?.().includes(lstatSync(folder).gid) === false) return
+  await setOwner(folder, uid, gid)
+}
+
+async function setFolderMode(folder: Buffer, mode: number): Promise<void> {
+  // With a foreign group, each chmod clears the bit setgid.
+  if (lstatSync(folder).mode !== mode)
+    await noLinks.on(folder, pinned => chmod(pinned, mode & 0o7777)).catch(unlessForeign)
+}
+
+/** Sets the user and the group of an entry. If this process may not set the user, it tries the group alone. */
+export async function setOwner(path: Buffer, uid: number, gid: number): Promise<void> {
+  await noLinks
+    .at(path, entry =>
+      lchown(entry, uid, gid).catch((error: unknown) => {
+        unlessForeign(error)
+        return lchown(entry, -1, gid)
+      })
+    )
+    .catch(unlessForeign)
 }
 
 /** Only root can give files away. The service runs as this process's user, so it can use the copy anyway. */
@@ -92,6 +142,11 @@ export function setExtendedAttributes(path: Buffer, attributes: Iterable<readonl
     noLinks.at(path, entry => xattr().setAttributeSync(entry.toString(), name, Buffer.from(value, 'hex')))
 }
 
+/** Returns the ACLs of an entry, in the form of {@link extendedAttributesOf}. */
+export function listAcls(path: Buffer): Array<[string, string]> {
+  return [...extendedAttributesOf(path)].filter(([name]) => name.startsWith('system.'))
+}
+
 /** Says why a rollback could not put back an entry of the folder `root`, and what to do. Returns `undefined` if it could. */
 export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
   const isFolder = stats.isDirectory()
@@ -118,7 +173,10 @@ async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[strin
     setExtendedAttributes(target, wanted)
   } catch (cause) {
     const what = `The extended attributes for ${target.toString()} cannot be copied (${messageOf(cause)})`
-    throw new InstarError('AccessDenied', `${what}: keep the peer on a disk that can store them.`, { cause })
+    const remedy = messageOf(cause).includes('os error 22)')
+      ? "remove the users and groups that the containers lack from the original's ACL, or keep its volume"
+      : 'keep the peer on a disk that can store them'
+    throw new InstarError('AccessDenied', `${what}: ${remedy}.`, { cause })
   }
   return true
 }

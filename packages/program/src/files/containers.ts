@@ -74,7 +74,7 @@ export class ContainerFiles {
   async setOwners(job: VolumesJob): Promise<void> {
     for (const volume of await listMountedVolumes(job, this.#paths)) {
       const { uid, gid } = userOf(volume.process, await realpath(volume.image))
-      if (!volume.isReadOnly) await giveFiles(volume.folder, accessOf(volume).owner ?? [uid, gid], 0)
+      if (!volume.isReadOnly) await giveFiles(volume.folder, accessOf(volume).owner ?? [uid, gid], 0, !volume.isBound)
     }
   }
 

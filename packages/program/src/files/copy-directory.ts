@@ -118,7 +118,7 @@ export class DirectoryCopy {
     this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'finish')
     this.#isLast = true
-    await copyAccess(this.#init.from, this.#init.to)
+    await copyAccess(this.#init.from, this.#init.to, 'source')
     return this.#round()
   }
 

@@ -183,7 +183,7 @@ export async function isLarge(directory: string): Promise<boolean> {
 export async function makeUpperFolder(copy: string, real: string): Promise<void> {
   if (fileHelper) return fileHelper.call('makeUpperFolder', copy, real)
   await noLinks.makeFolder(dataFolderOf(copy))
-  await copyAccess(real, dataFolderOf(copy))
+  await copyAccess(real, dataFolderOf(copy), 'source')
 }
 
 /** Returns the sizes of snapshots in bytes. A shared file counts only for the first one that has it. */
@@ -296,7 +296,7 @@ async function move(stateDirectory: string, occupant: Occupant, signal: AbortSig
   const reserved = listReservedNames(stateDirectory)
   for (const path of [dirname(own), storeOf(stateDirectory)]) await noLinks.sync(path)
   await setOccupant(stateDirectory, { phase, space, move: id })
-  await copyAccess(from, to)
+  await copyAccess(from, to, phase === 'in' ? 'target' : 'source')
   // Between file systems, the entries are copied. The copy gets its second name once it is complete.
   const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
   await noLinks.remove(unfinished)

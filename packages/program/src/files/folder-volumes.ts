@@ -40,6 +40,7 @@ import {
   partsFileOf,
   setOccupant
 } from './directories.js'
+import { copyAccessToSnapshots } from './owners.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 import type { OpenFiles } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'
@@ -392,6 +393,7 @@ export class FolderVolumes {
     if (folder === this.#present(name)) return noLinks.makeFolder(storeOf(directory))
     await discardSnapshot(directory)
     await bind(directory, folder)
+    await copyAccessToSnapshots(directory)
   }
 
   #assertUsable(name: string): void {

@@ -85,7 +85,9 @@ export async function fillVolume(volume: MountedVolume): Promise<void> {
   if (fills) await renameEntries(complete, folder, 'out', reserved)
   const { owner, mode } = accessOf(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
-  chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
+  // Any other mode than that of a plain `mkdir` is the operator's choice (R26).
+  if (!isBound || (statSync(folder).mode & 0o7777) === 0o755)
+    chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
   if (fills) await noLinks.remove(complete).then(() => noLinks.sync(folder))
 }
 

@@ -8,29 +8,47 @@ import { errorCodeOf } from '@instar/core'
 import { fileHelper, isInside, noLinks, syncTree, type DataPaths } from '@instar/disk'
 import { idMax, isSubordinateId, type IdMap } from '@instar/sandbox'
 import { assertUnused } from './adopted.js'
-import { extendedAttributesOf, setExtendedAttributes } from './attributes.js'
+import { copyAccess, extendedAttributesOf, listAcls, setExtendedAttributes, setOwner } from './attributes.js'
+import { dataFolderOf, storeOf } from './binding.js'
 import { findDirectory, isClosed, reservedNames } from './directories.js'
 import { toBytes } from './scan-directory.js'
 
 /** A user and a group. */
 export type Owner = readonly [uid: number, gid: number]
-type Access = readonly [...Owner, mode: number]
+type Access = readonly [...Owner, mode: number, ...acls: Array<[name: string, hex: string]>]
 /** One line of a backup's list. The volume is empty for the data folder. */
 type Listed = readonly [volume: string, space: string, path: string, ...Access]
 
-/** Gives the entries of a folder to another owner, and flushes that. @param from selects the entries of one user. Default: of all others */
-export async function giveFiles(folder: string, [uid, gid]: Owner, from?: number): Promise<void> {
-  if (fileHelper) return fileHelper.call('giveFiles', folder, [uid, gid], from)
+/**
+ * Gives the entries of a folder to another owner, and flushes that.
+ *
+ * @param from selects the entries of one user. Default: of all others
+ * @param mayOpen whether the folder's mode may change. That of a bound folder is the operator's choice (R26)
+ */
+export async function giveFiles(folder: string, [uid, gid]: Owner, from?: number, mayOpen = false): Promise<void> {
+  if (fileHelper) return fileHelper.call('giveFiles', folder, [uid, gid], from, mayOpen)
   const changed = await changeAccess(folder, ({ mode, ...found }, path) => {
     if (from === undefined ? found.uid === uid : found.uid !== from) return undefined
     // The peer has made this folder for one user. Now the other users of a container must be able to enter it.
-    return [uid, gid, path === '' && uid === 0 && from === 0 ? mode | 0o055 : mode]
+    return [uid, gid, path === '' && uid === 0 && mayOpen ? mode | 0o055 : mode]
   })
   if (changed > 0) await syncTree(folder)
 }
 
+/** Call it when a volume has got another folder. A rollback would otherwise give that folder the rights of the earlier one (R26). */
+export async function copyAccessToSnapshots(directory: string): Promise<void> {
+  if (fileHelper) return fileHelper.call('copyAccessToSnapshots', directory)
+  const [folder, files] = [dataFolderOf(directory), join(storeOf(directory), 'files')]
+  for (const snapshot of noLinks.list(files).map(space => join(files, space))) {
+    const { uid } = lstatSync(snapshot)
+    await copyAccess(folder, snapshot, 'source')
+    // An earlier release may run as another user.
+    await setOwner(Buffer.from(snapshot), uid, -1)
+  }
+}
+
 /**
- * Moves the owners of folders from Docker's ids `in` to those of a peer's containers, or `out` again. It needs root, and can be repeated
+ * Moves the owners and ACLs of folders from Docker's ids `in` to those of a peer's containers, or `out` again. It needs root, and can be repeated
  * after an interruption. @throws if a process uses one
  */
 export async function shiftOwners(
@@ -41,7 +59,12 @@ export async function shiftOwners(
   // The peer's own id can also be an id of Docker. So root moves in a pass of its own, and a mark says that the other ids are shifted.
   // Each pass covers all folders, because they can share files through hard links.
   const pass = async (folder: string, shift: (id: number, map: IdMap) => number): Promise<void> => {
-    await changeAccess(folder, ({ uid, gid, mode }) => [shift(uid, users), shift(gid, groups), mode])
+    await changeAccess(folder, ({ uid, gid, mode }, path) => [
+      shift(uid, users),
+      shift(gid, groups),
+      mode,
+      ...shiftAcls(below(folder, path), (id, isUser) => shift(id, isUser ? users : groups))
+    ])
     await syncTree(folder)
   }
   const mark = (folder: string, text: string) =>
@@ -65,6 +88,18 @@ export async function shiftOwners(
   for (const folder of folders) await pass(folder, second)
 }
 
+/** Returns the ACLs of an entry with other ids. After a header of 4 bytes, each rule has a tag, the rights and an id, in 8 bytes. */
+function shiftAcls(path: Buffer, shift: (id: number, isUser: boolean) => number): Array<[string, string]> {
+  const [userTag, groupTag] = [2, 8]
+  return listAcls(path).map(([name, hex]) => {
+    const acl = Buffer.from(hex, 'hex')
+    for (let at = 4; at < acl.length; at += 8)
+      if (acl[at] === userTag || acl[at] === groupTag)
+        acl.writeUInt32LE(shift(acl.readUInt32LE(at + 4), acl[at] === userTag), at + 4)
+    return [name, acl.toString('hex')]
+  })
+}
+
 const shiftMark = 'user.instar.shifted'
 const passes = {
   in: [(id, { first }) => (id > 0 && id <= idMax ? first + id - 1 : id), (id, { own }) => (id === 0 ? own : id)],
@@ -84,7 +119,7 @@ function lastShiftOf(folder: Buffer): string {
   return Buffer.from(extendedAttributesOf(folder).get(shiftMark) ?? '', 'hex').toString()
 }
 
-/** Lists the owners and modes in the copy for a backup, and then opens all its files to the peer's user, who packs them. */
+/** Lists the owners, modes and ACLs in the copy for a backup, and then opens all its files to the peer's user, who packs them. */
 export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
   // Without its helper, an ordinary user has copied only its own files.
@@ -98,8 +133,13 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
           const { uid, gid, mode } = found
           // With the bit setuid, the copy would run as another user than its original.
           const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
-          if (uid === 0 && gid === 0 && opened === mode) return undefined
-          appendFileSync(copy.owners, `${JSON.stringify([volume, space, path, uid, gid, mode] satisfies Listed)}\n`)
+          // The archive has the ACLs too, but with the subordinate ids of this machine.
+          const acls = listAcls(below(join(files, space), path))
+          if (uid === 0 && gid === 0 && opened === mode && acls.length === 0) return undefined
+          appendFileSync(
+            copy.owners,
+            `${JSON.stringify([volume, space, path, uid, gid, mode, ...acls] satisfies Listed)}\n`
+          )
           return [0, 0, opened]
         },
         []
@@ -150,9 +190,10 @@ async function changeAccess(
   return changed
 }
 
-function setAccess(path: Buffer, [uid, gid, mode]: Access): boolean {
+function setAccess(path: Buffer, [uid, gid, mode, ...acls]: Access): boolean {
   try {
     noLinks.at(path, entry => lchownSync(entry, uid, gid))
+    setExtendedAttributes(path, acls)
     // A new owner clears the bits setuid and setgid.
     if (lstatSync(path).mode !== mode) noLinks.on(path, pinned => chmodSync(pinned, mode))
     return true

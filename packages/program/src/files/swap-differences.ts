@@ -241,7 +241,7 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
     to: string
   }
   if (phase === 'gather') {
-    const changed = [...(await gather(data, leaving, plan)), ...(await gather(snapshot, leaving, plan))]
+    const changed = [...(await gather(data, leaving, plan, 1)), ...(await gather(snapshot, leaving, plan, 2))]
     for (const [name, copy] of plan.copied) {
       const path = `${fromText(snapshot)}/${leaving}/${name}`
       const replace = (target: Buffer): void => {
@@ -271,10 +271,10 @@ export async function continueSwap(directory: string, occupant: Occupant, signal
 }
 
 /** Returns the folders that need a sync. */
-async function gather(root: string, name: string, { moved }: Differences): Promise<string[]> {
+async function gather(root: string, name: string, { moved }: Differences, side: Side): Promise<string[]> {
   const [top, into] = [fromText(root), fromText(join(root, name))]
   await noLinks.makeFolder(join(root, name))
-  await copyAccess(root, join(root, name))
+  await copyAccess(root, join(root, name), side === 1 ? 'source' : 'neither')
   const done = new Set(noLinks.list(toBytes(into)))
   for (const [i, path] of moved.entries())
     if (!done.has(`${i}`) && exists(below(top, path)))
@@ -289,6 +289,7 @@ async function cross(from: string, to: string, signal: AbortSignal): Promise<voi
     await noLinks.remove(`${to}.new`)
     await noLinks.makeFolder(`${to}.new`)
     await new DirectoryCopy({ from, to: `${to}.new`, signal, isDurable: true }).finish()
+    await copyAccess(from, `${to}.new`, 'neither')
     await noLinks.rename(`${to}.new`, to)
   }
   await noLinks.sync(dirname(to))
@@ -297,7 +298,7 @@ async function cross(from: string, to: string, signal: AbortSignal): Promise<voi
 }
 
 /** Returns the folders that need a sync. An entry that another process has created meanwhile gets a suffix. */
-async function place(root: string, name: string, { moved, folders }: Differences, side: 1 | 2): Promise<string[]> {
+async function place(root: string, name: string, { moved, folders }: Differences, side: Side): Promise<string[]> {
   const [top, from] = [fromText(root), fromText(join(root, name))]
   if (!exists(from)) return []
   const waiting = new Set(noLinks.list(toBytes(from)))
@@ -309,7 +310,7 @@ async function place(root: string, name: string, { moved, folders }: Differences
     })
   }
   for (const each of folders) await setFolderAttributes(toBytes(below(top, each[0])), each[side])
-  await copyAccess(join(root, name), root)
+  await copyAccess(join(root, name), root, side === 1 ? 'target' : 'neither')
   return [top, ...folders.map(([path]) => below(top, path)), ...moved.map(path => dirname(below(top, path)))]
 }
 

@@ -74,6 +74,18 @@ it('takes another folder only with the files, and can still roll back', async ()
   expect([await run(2), await run(1)]).toEqual(['122', '11'])
 })
 
+it('a rollback does not give a bound folder the mode of the earlier folder (R26)', async () => {
+  const { root, paths, values, run } = create()
+  const [inner, folder] = [join(paths.volumes, 'media/data'), join(root, 'media')]
+  await run(1)
+  fs.chmodSync(inner, 0o755)
+  await run(2)
+  fs.renameSync(inner, folder)
+  fs.chmodSync(folder, 0o700)
+  values['folder.media'] = folder
+  expect([await run(1), fs.statSync(folder).mode & 0o777]).toEqual(['11', 0o700])
+})
+
 it('refuses a folder that contains signing keys', async () => {
   const { root, values, volumes, run } = create()
   fs.mkdirSync(join(root, 'srv/keys'), { recursive: true })
