@@ -16,6 +16,7 @@ import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { errorCodeOf } from '@instar/core'
 import { isInside, realPathOf } from '@instar/disk'
 import { findExecutable, systemPath } from './executables.js'
+import { listMounts } from './mount-table.js'
 import { readProc } from './process-table.js'
 
 /** The machine on which the peer runs. Each function reads the current state, and changes nothing. */
@@ -93,19 +94,6 @@ function kindOf(path: string): 'folder' | 'file' | 'link' | 'special' | undefine
   const found = unlessUnreachable(() => lstatSync(path))
   if (found?.isSymbolicLink() === true) return 'link'
   return found && (found.isDirectory() ? 'folder' : found.isFile() ? 'file' : 'special')
-}
-
-/** Lists the mounts. The last one that contains a path has its files. */
-function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', string>> {
-  const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
-  const lines = readProc('self/mountinfo', 'utf8').matchAll(/^\d+ \d+ (\S+) (\S+) (\S+) .*? - (\S+)/gm)
-  const mounts = Array.from(lines, ([, disk = '', root = '', at = '', type = '']) => ({
-    disk,
-    type,
-    root: decode(root),
-    at: decode(at)
-  }))
-  return mounts.sort((a, b) => a.at.length - b.at.length)
 }
 
 /** Finds the entries of a folder that not all users may read. Keys and passphrase files are always among them. */

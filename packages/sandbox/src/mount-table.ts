@@ -11,9 +11,16 @@ interface Mount {
   /** The path on that disk which appears at `at`. */
   readonly root: string
   readonly at: string
+  /** The name of the file system, such as `ext4`. */
+  readonly type: string
   readonly isWritable: boolean
   /** Says what is mounted over what. It stays the same when a new namespace or a recursive bind mount copies the mount. */
   readonly identity: string
+}
+
+/** Lists the mounts of this process. The last one that contains a path has its files. */
+export function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', string>> {
+  return toMounts(readProc('self/mountinfo', 'utf8')).sort((a, b) => a.at.length - b.at.length)
 }
 
 /**
@@ -65,9 +72,9 @@ function loadTable(pid: number): string {
 function toMounts(table: string): Mount[] {
   const decode = (text: string) => text.replace(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number(`0o${code}`)))
   const mounts = new Map(
-    Array.from(table.matchAll(/^(\d+) (\d+) (\S+) (\S+) (\S+) (r[ow])/gm), line => {
-      const [, id, parentId, disk = '', root = '', at = '', access] = line
-      return [id, { parentId, disk, root: decode(root), at: decode(at), isWritable: access === 'rw' }]
+    Array.from(table.matchAll(/^(\d+) (\d+) (\S+) (\S+) (\S+) (r[ow]).*? - (\S+)/gm), line => {
+      const [, id, parentId, disk = '', root = '', at = '', access, type = ''] = line
+      return [id, { parentId, disk, type, root: decode(root), at: decode(at), isWritable: access === 'rw' }]
     })
   )
   return Array.from(mounts.values(), ({ parentId, ...mount }) => {

@@ -3,7 +3,6 @@
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync } from 'node:fs'
-import { link } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { InstarError, invariant, sizeWords } from '@instar/core'
@@ -12,8 +11,7 @@ import { listSetAside, makeAsidePath } from '@instar/simulator-runtime/host'
 import { dataFolderOf, storeOf } from './binding.js'
 import { hasSameFiles } from './compare-folders.js'
 import { directoryOf, findDirectory } from './directories.js'
-import { fromText, scanOnce, toBytes } from './scan-directory.js'
-import { SnapshotBase } from './snapshot-base.js'
+import { scanOnce } from './scan-directory.js'
 
 /** Sets the files of a state aside, in a state directory or the directory of a volume. Returns their new path. It is safe to repeat. */
 export async function setFilesAside(directory: string, space: string, version: number): Promise<string | undefined> {
@@ -26,7 +24,7 @@ export async function setFilesAside(directory: string, space: string, version: n
   return path
 }
 
-/** Like {@link setFilesAside}. The folder then replaces each equal one of the same version, and shares its equal files with the others. */
+/** Like {@link setFilesAside}. The folder then replaces each equal one of the same version. */
 export async function setFilesAsideOnce(
   directory: string,
   space: string,
@@ -36,38 +34,11 @@ export async function setFilesAsideOnce(
   const newest = await setFilesAside(directory, space, version)
   if (newest === undefined) return
   for (const path of listAttempts(directory, version).filter(each => each !== newest)) {
-    if (await hasSameFiles(path, newest, signal)) {
-      // A partly deleted folder must not look like data.
-      const doomed = createUnusedPath(directory)
-      await noLinks.rename(path, doomed)
-      await noLinks.remove(doomed)
-    } else {
-      // A failure only costs room.
-      await shareEqualFiles(directory, path, newest, signal).catch(() => undefined)
-    }
-  }
-}
-
-/** Replaces each unshared file of `newest` by a hard link, if `earlier` has an equal file at that path. */
-export async function shareEqualFiles(
-  directory: string,
-  earlier: string,
-  newest: string,
-  signal: AbortSignal
-): Promise<void> {
-  if (fileHelper) return fileHelper.call('shareEqualFiles', directory, earlier, newest, signal)
-  // Another process may still write to such files (`excludeAsBase`).
-  if ([earlier, newest].some(each => lstatSync(each).mtimeMs === 0)) return
-  const [base, rest] = [new SnapshotBase(directory, earlier), () => nextTurn(undefined, { signal })]
-  const [old, entries] = [await scanOnce(earlier, rest), await scanOnce(newest, rest)]
-  for (const entry of entries.values()) {
-    const [kept, target] = [old.get(entry.path), toBytes(fromText(newest) + entry.path)]
-    // Only the first name of a file has this mark, so two files never become one.
-    if (kept?.mark[0] !== 'f' || entry.stats.nlink > 1 || !(await base.equals(entry, target, kept.stats, rest)))
-      continue
-    const next = createUnusedPath(directory)
-    await noLinks.at(toBytes(base.path + entry.path), from => noLinks.at(next, to => link(from, to)))
-    await noLinks.rename(next, target).finally(() => noLinks.remove(next))
+    if (!(await hasSameFiles(path, newest, signal))) continue
+    // A partly deleted folder must not look like data. No record names the new path, so the cleanup after a crash deletes it.
+    const doomed = directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
+    await noLinks.rename(path, doomed)
+    await noLinks.remove(doomed)
   }
 }
 
@@ -122,9 +93,4 @@ export async function sizeOfChanges(paths: readonly string[], data: string): Pro
 
 function listAttempts(directory: string, version: number): string[] {
   return listSetAside(storeOf(directory)).flatMap(each => (each.version === version ? each.path : []))
-}
-
-/** No record names this path, so the cleanup after a crash deletes it. */
-function createUnusedPath(directory: string): string {
-  return directoryOf(directory, `unused.${randomBytes(8).toString('hex')}`)
 }

@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { fileHelper, noLinks } from '@instar/disk'
 import { storeOf } from './binding.js'
-import { DirectoryScan, fromText, toBytes, type Entry } from './scan-directory.js'
+import { fromText, scanOnce, toBytes, type Entry } from './scan-directory.js'
 import { listAside, SnapshotBase } from './snapshot-base.js'
 
 /** The pairs of folders that this process has compared. */
@@ -44,14 +44,8 @@ async function linkEqualFiles(directory: string, earlier: string, later: string,
     })
     linked.add(ino)
   }
-  const scan = new DirectoryScan({
-    from,
-    isLive: false,
-    openFiles: undefined,
-    rest,
-    onError: () => signal.throwIfAborted()
-  })
-  for (const entry of (await scan.next(true)).values()) await maybeLink(entry).catch(skip).then(rest)
+  const entries = await scanOnce(later, rest, { onError: () => signal.throwIfAborted() })
+  for (const entry of entries.values()) await maybeLink(entry).catch(skip).then(rest)
   await noLinks.remove(temporary)
 }
 

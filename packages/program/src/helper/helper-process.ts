@@ -2,7 +2,7 @@
 
 import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
 import { adoptDirectory } from '../files/adopted.js'
-import { shareEqualFiles, sizeOfChanges } from '../files/aside.js'
+import { sizeOfChanges } from '../files/aside.js'
 import { countDifferences, hasSameFiles } from '../files/compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit } from '../files/copy-directory.js'
 import * as dataFolder from '../files/data-folder.js'
@@ -27,7 +27,7 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
 const channel = new Channel(message => process.send?.(message), {
   ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners, deduplicateAside },
   ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
-  ...{ hasSameFiles, shareEqualFiles, sizeOfChanges },
+  ...{ hasSameFiles, sizeOfChanges },
   ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }
 })
 process.on('message', (message: Message) => channel.receive(message))

@@ -6,6 +6,7 @@ import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { assertRoomForRetry, setFilesAsideOnce, sizeOfChanges } from '../../src/files/aside.js'
 import { occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
 import { setOccupant } from '../../src/files/directories.js'
 import { createTree } from '../jobs.js'
 import { shell } from './folders.js'
@@ -27,6 +28,7 @@ async function create(script: string, diskMiB?: number) {
     shell(join(state, 'data'), changes)
     await occupy(state, { space: 'old', failed: [to] }, signal)
     await setFilesAsideOnce(state, to, 2, signal)
+    await deduplicateAside(state, signal)
   }
   return { state, attempt, paths: () => listSetAside(state).map(each => each.path) }
 }
@@ -60,6 +62,7 @@ describe('a failed attempt (R24)', () => {
       )
       await setFilesAsideOnce(state, `${n}`, 2, signal)
     }
+    await deduplicateAside(state, signal)
     expect(paths().map(path => [statSync(join(path, 'large')).nlink, shell(path, 'cat note')])).toEqual([
       [2, '1\n'],
       [2, '2\n']
