@@ -17,7 +17,7 @@ const programs = {
   cli: ['dist/main.js'],
   dashboard: ['dist/page/main.js', 'src/page/style.css', 'src/page/index.html', 'src/page/icon.svg'],
   host: ['dist/child/child.js', 'dist/watchdog/watch-worker.js'],
-  program: ['dist/helper/helper-process.js']
+  program: ['dist/helper-process.js']
 }
 
 /** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 26 says why the host does not. */

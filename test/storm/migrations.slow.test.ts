@@ -11,7 +11,7 @@ import {
 } from '@instar/core'
 import { stepPlansOf, type RepairOptions, type Source } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
-import { migrationsOf } from '../../packages/program/src/switch/migrations.js'
+import { migrationsOf } from '../../packages/program/src/processes/migrations.js'
 import type { ProgramJob } from '../../packages/program/src/launch/environment.js'
 import { programOf, type StepFile } from './sources.js'
 import { after, folder, promote, release, thenMs } from './stories.js'

@@ -37,27 +37,25 @@ import {
   type StateRehearsal,
   type StateRehearsalResult,
   type SwitchOptions,
-  type SwitchResult,
-  type Visited
+  type SwitchResult
 } from '@instar/driver'
-import type { Namespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configOfProgram, Configs, type FacadeDescription } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
-import { findOwnerWarnings } from './files/foreign-owners.js'
-import { askReady } from './processes/ask-checks.js'
-import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './processes/exec.js'
+import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
 import { assertMountsFit } from './launch/own-settings.js'
-import * as oldStates from './switch/old-states.js'
-import { exposureWarnings } from './network/ports.js'
+import { askReady } from './processes/ask-checks.js'
 import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
+import type { Visit } from './rehearsal/replay-target.js'
 import type { SampledRead } from './replay/answer.js'
-import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
 import { decideBackup } from './supervisor/queries.js'
 import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
 import type { FirstStartOutcome } from './supervisor/state.js'
+import { BackgroundCleanup } from './switch/background-cleanup.js'
+import * as oldStates from './switch/old-states.js'
+import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
 import { switchProgram } from './switch/switch-program.js'
 import { assertSwitchable, jobOf, type ProgramSwitch } from './switch/switch-steps.js'
 
@@ -67,14 +65,7 @@ interface ModuleHost extends Driver {
   close(): Promise<void>
   /** Makes calls wait if no process serves them. */
   hold(): void
-  /** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */
-  visit<T>(
-    plan: HostPlan,
-    signal: AbortSignal,
-    work: (code: Visited) => T | Promise<T>,
-    isMuted?: boolean,
-    network?: Namespaces
-  ): Promise<T>
+  readonly visit: Visit
 }
 
 export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
@@ -104,9 +95,6 @@ interface Serving extends Served {
   readonly program: RunningProgram
 }
 
-/** How long the deletion of unused files waits for the requests that are running. */
-const tidyAfterMsMax = 50
-
 /** Runs a program as the service of a peer. */
 export class ProgramDriver implements Driver {
   readonly #init: ProgramDriverInit
@@ -115,6 +103,7 @@ export class ProgramDriver implements Driver {
   /** The routes of each module's bundle that a host has read. */
   readonly #routes = new Map<string, FacadeDescription['methods']>()
   readonly #execs: Execs
+  readonly #cleanup: BackgroundCleanup
   /** The last plan for the version of the data, even if its program has never started. */
   #tried: HostPlan | undefined
   #last: Serving | undefined
@@ -122,8 +111,6 @@ export class ProgramDriver implements Driver {
   #isUp = false
   #switches = 0
   #calls = 0
-  #warnings: readonly string[] = []
-  #ownerWarnings: readonly string[] = []
   /** Says why the last change of the release did not overlap, although its authors allow that. */
   #noOverlap: string | undefined
   #firstStart: Promise<FirstStartOutcome> | undefined
@@ -131,13 +118,16 @@ export class ProgramDriver implements Driver {
   /** The last failure of a rollback that the stop of the bad release has not mended. */
   #lastingFailure: Failure | undefined
   #hostStart: Promise<void> | undefined
-  #tidying = { stop: new AbortController(), done: Promise.resolve() }
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
+    this.#cleanup = new BackgroundCleanup(init.runner.gate, init.log)
     this.#execs = new Execs(init.runner)
     init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
-    init.runner.onLeft = () => void this.#inTurn(() => this.serving && this.#last && this.#tidy(this.#last))
+    init.runner.onLeft = () =>
+      void this.#inTurn(
+        () => this.serving && this.#last && this.#cleanup.begin(this.#last.program.job, this.#last.meta)
+      )
   }
 
   get serving(): boolean {
@@ -154,13 +144,7 @@ export class ProgramDriver implements Driver {
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
     const { leavingWords, started } = this.#init.runner
-    const all = [
-      leavingWords,
-      this.#noOverlap,
-      ...(started?.processes.warnings ?? []),
-      ...this.#warnings,
-      ...this.#ownerWarnings
-    ]
+    const all = [leavingWords, this.#noOverlap, ...(started?.processes.warnings ?? []), ...this.#cleanup.warnings]
     return all.filter(each => each !== undefined)
   }
 
@@ -236,7 +220,7 @@ export class ProgramDriver implements Driver {
     const [result] = await this.#inTurn(
       () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
     )
-    await Promise.all([result, this.#last && this.#findOwnerWarnings(this.#last.program, rehearsal.signal)])
+    await Promise.all([result, this.#last && this.#cleanup.checkOwners(this.#last.program.job, rehearsal.signal)])
     return result
   }
 
@@ -264,10 +248,14 @@ export class ProgramDriver implements Driver {
     }
     // A switch can take minutes. The next cleanup then deletes the states.
     if (this.#switches === 0) await this.#inTurn(() => this.#releaseStates(stay)).catch(warn)
-    if (isAsked) await this.#tidying.done
+    if (isAsked) await this.#cleanup.done
     if (this.#switches === 0 && stay !== 'all')
-      await this.#inTurn(async () => runner.rehearsal ?? oldStates.deleteSpareCopies(runner.place, isAsked)).catch(warn)
-    return this.#isUp && this.#last ? oldStates.listOldStates(runner.place, this.#last.meta).catch(warn) : undefined
+      await this.#inTurn(
+        async () => runner.rehearsal ?? oldStates.deleteSpareCopies(runner.environment, isAsked)
+      ).catch(warn)
+    return this.#isUp && this.#last
+      ? oldStates.listOldStates(runner.environment, this.#last.meta).catch(warn)
+      : undefined
   }
 
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
@@ -295,10 +283,10 @@ export class ProgramDriver implements Driver {
       this.#isUp = false
       await this.#execs.end('the peer stops')
       await host.stop()
-      await Promise.all([runner.stop(), this.#stopTidying()])
+      await Promise.all([runner.stop(), this.#cleanup.cancel()])
       runner.gate.open()
       // Without the fingerprints, the next release only takes longer.
-      if (this.#last) await oldStates.saveAllFingerprints(runner.place).catch(() => undefined)
+      if (this.#last) await oldStates.saveAllFingerprints(runner.environment).catch(() => undefined)
     })
   }
 
@@ -443,7 +431,7 @@ export class ProgramDriver implements Driver {
     if (!hasTranslators(plan)) await this.#readRoutes(plan, signal)
     if (!this.serving) clock.hold()
     clock.reached('spawned')
-    if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#stopTidying()
+    if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#cleanup.cancel()
     if (plan.object.version !== last?.meta.current) this.#noOverlap = undefined
     const meta = await switchProgram({
       ...init,
@@ -473,7 +461,7 @@ export class ProgramDriver implements Driver {
     this.#last = { plan, meta, facades, program }
     this.#isUp = true
     runner.release(plan)
-    this.#tidy(this.#last)
+    this.#cleanup.begin(this.#last.program.job, this.#last.meta)
     return meta
   }
 
@@ -533,7 +521,7 @@ export class ProgramDriver implements Driver {
     const { host } = this.#init
     const last = this.#last
     if (!this.serving || last === undefined || !oldStates.hasStatesToRelease(last.meta, stay)) return
-    await this.#stopTidying()
+    await this.#cleanup.cancel()
     const onRecord = (meta: StateMeta): void => void (this.#last = { ...last, meta })
     const place = { ...this.#place(), plan: last.plan, signal: this.#stopping.signal, onRecord }
     await host.close()
@@ -546,41 +534,8 @@ export class ProgramDriver implements Driver {
     }
   }
 
-  /** Deletes unused files in the background, because that can take long. */
-  #tidy({ program, meta }: Serving): void {
-    const { stop, done } = this.#tidying
-    this.#tidying.done = done
-      // The callers that have waited for the program get their answers first.
-      .then(() => nextTurn())
-      .then(() => this.#init.runner.gate.awaitRunning(tidyAfterMsMax, stop.signal))
-      .then(() => oldStates.deleteLeftOvers(program.job, meta, stop.signal))
-      .then(() => this.#findWarnings(program))
-      .then(() => this.#findOwnerWarnings(program, stop.signal))
-      .catch((err: unknown) =>
-        this.#init.log.warn({ err }, 'old states could not be deleted; the next switch tries again')
-      )
-  }
-
-  async #findWarnings({ job }: RunningProgram): Promise<void> {
-    const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
-    for (const warning of found) if (!this.#warnings.includes(warning)) this.#init.log.warn(warning)
-    this.#warnings = found
-  }
-
-  async #findOwnerWarnings({ job }: RunningProgram, signal: AbortSignal): Promise<void> {
-    // The snapshot reports a folder that cannot be read.
-    const found = await findOwnerWarnings(job, signal).catch(() => [])
-    if (!signal.aborted) this.#ownerWarnings = found
-  }
-
-  async #stopTidying(): Promise<void> {
-    this.#tidying.stop.abort()
-    await this.#tidying.done
-    this.#tidying.stop = new AbortController()
-  }
-
   #place(): RecordPlace {
     const { runner, network, tables } = this.#init
-    return { stateDirectory: runner.place.stateDirectory, network, tables }
+    return { stateDirectory: runner.environment.stateDirectory, network, tables }
   }
 }

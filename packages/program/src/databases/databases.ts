@@ -25,14 +25,14 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
-import { directoryOf, findDirectory, partsFileOf } from '../files/directories.js'
-import { stateError } from '@instar/simulator-runtime/host'
 import { createRedaction, describeProcessExit, type RunningCommand } from '@instar/sandbox'
+import { stateError } from '@instar/simulator-runtime/host'
+import { directoryOf, findDirectory, partsFileOf } from '../files/directories.js'
 import { configOf, inheritedEnvironment } from '../launch/command-line.js'
-import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { mentionsFullDisk, syncChanges, untilExit } from '../launch/job.js'
 import { launch } from '../launch/launch.js'
+import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
 
 /** Says whose rows the databases hold. */
 interface Contents {

@@ -11,9 +11,8 @@
 // A state can be older than a volume. The volume must then lose its newer content, or the step that has filled it would run twice (R26). It
 // returns to its next snapshot, which has the files from before that step. After the restore of a backup, it becomes empty.
 
-import { randomBytes } from 'node:crypto'
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
-import { basename, dirname, isAbsolute, join } from 'node:path'
+import { dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, foldersOf, InstarError, sizeWords, withKept, type Program } from '@instar/core'
 import { isInside, noLinks, scratchSuffix, type DataPaths } from '@instar/disk'
 import { findContainerUse, isSubordinateId } from '@instar/sandbox'
@@ -44,6 +43,16 @@ import { copyAccessToSnapshots } from './owners.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 import type { OpenFiles } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'
+import {
+  findStandIn,
+  findWriter,
+  hasSnapshot,
+  loosen,
+  findLooseness,
+  mayHaveFiles,
+  findOwnerState,
+  listSnapshots
+} from './volume-states.js'
 
 type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
 
@@ -63,35 +72,26 @@ export interface VolumeMount {
 }
 
 const prefix = 'folder.'
-const loose = 'loose.'
 
-/** Why files are loose: the volume is `kept`, a release has `dropped` it, or its files are `newer` than a restored backup. */
-type Looseness = 'kept' | 'dropped' | 'newer'
-
-/** The folder volumes of one peer, or their copies in a rehearsal. Methods throw InstarError StateDamaged if a folder is unusable. */
+/** The folder volumes of one peer. Methods throw InstarError StateDamaged if a folder is unusable. */
 export class FolderVolumes {
-  readonly #paths: Paths
-  readonly #config: () => ConfigValues
-  readonly #isCopy: boolean
+  readonly paths: Paths
+  readonly config: () => ConfigValues
+  /** Whether the snapshots must survive a power cut. */
+  protected readonly isDurable: boolean = true
   /** The volumes of the last command. They keep their folders until the program has stopped. */
   #inUse: readonly string[] = []
   /** The roots that are mounted by releases which overlap. */
   #spared: readonly string[] = []
 
-  constructor(paths: Paths, config: () => ConfigValues, isCopy = false) {
-    this.#paths = paths
-    this.#config = config
-    this.#isCopy = isCopy
-  }
-
-  /** Returns the volumes that `beginCopy` has made. */
-  forRehearsal(): FolderVolumes {
-    return new FolderVolumes(this.#paths, this.#config, true)
+  constructor(paths: Paths, config: () => ConfigValues) {
+    this.paths = paths
+    this.config = config
   }
 
   /** Lists the operator's values for a program. If they change, the program must restart. */
   bindingsOf(program: Declared): Array<string | undefined> {
-    return foldersOf(program).map(name => this.#config()[prefix + name])
+    return foldersOf(program).map(name => this.config()[prefix + name])
   }
 
   /** Lists the folders that a command of this program gets. */
@@ -100,18 +100,18 @@ export class FolderVolumes {
       name,
       path: dataFolderOf(this.#realOf(name)),
       isBound: findBinding(this.#realOf(name)) !== undefined,
-      copy: this.#isCopy && existsSync(this.#copyOf(name)) ? dataFolderOf(this.#copyOf(name)) : undefined
+      copy: undefined
     }))
   }
 
   /** Returns the directory of a volume. Its files are in the subfolder `data`, unless the operator has named a folder. */
   directoryOf(name: string): string {
-    return this.#isCopy ? this.#copyOf(name) : this.#realOf(name)
+    return this.#realOf(name)
   }
 
   /** Lists the volumes and roots of a program that neither its authors nor the operator keep. */
   rolledBack(program: Declared): string[] {
-    return volumesOf(withKept(program, this.#config()), 'rolled back')
+    return volumesOf(withKept(program, this.config()), 'rolled back')
   }
 
   /** Lists the folders of a program that only the operator keeps. */
@@ -122,16 +122,16 @@ export class FolderVolumes {
 
   /** Lists the folders of the peer, of its volumes and of its keys. */
   closedFolders(): string[] {
-    return [this.#paths.root, ...boundFolders(this.#paths.state), ...this.boundFolders(), ...(this.#paths.keys ?? [])]
+    return [this.paths.root, ...boundFolders(this.paths.state), ...this.boundFolders(), ...(this.paths.keys ?? [])]
   }
 
   /** Whether the operator keeps a volume. An interrupted move must end first. */
   readonly isMarkedKept = (name: string): boolean =>
-    this.#config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
+    this.config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
 
   /** Lists the roots that belong to a state. */
   roots(): string[] {
-    return this.#names().filter(name => isRoot(name) && ownerOf(this.#realOf(name)) !== undefined)
+    return this.#names().filter(name => isRoot(name) && findOwnerState(this.#realOf(name)) !== undefined)
   }
 
   /** Returns one sentence for each earlier image that has written files into its root. */
@@ -143,8 +143,8 @@ export class FolderVolumes {
 
   /** Lists the folders that the peer must be able to write, including those that the operator has only just named. */
   boundFolders(): string[] {
-    return namesIn(this.#config()).flatMap(name => {
-      const [folder, directory] = [this.#wanted(name, this.#config()), this.#realOf(name)]
+    return namesIn(this.config()).flatMap(name => {
+      const [folder, directory] = [this.#wanted(name, this.config()), this.#realOf(name)]
       return [folder, ...boundFolders(directory).slice(1)]
     })
   }
@@ -161,7 +161,7 @@ export class FolderVolumes {
 
   /** Checks the bindings that `values` would change. @throws InstarError BadInput */
   assertBindable(values: ConfigValues): void {
-    const present = this.#config()
+    const present = this.config()
     for (const name of namesIn({ ...present, ...values })) {
       if (values[prefix + name] === present[prefix + name]) continue
       const flaw = this.#flawOf(name, values) ?? findContainerUse(this.#wanted(name, values), 'writers')
@@ -181,7 +181,7 @@ export class FolderVolumes {
   /** Gives the roots of a running program to another state. It moves no files. */
   async passRoots(program: Declared, space: string): Promise<void> {
     for (const directory of rootNamesOf(program).map(name => this.directoryOf(name)))
-      if (ownerOf(directory) !== space) await setOccupant(directory, { phase: 'at', space })
+      if (findOwnerState(directory) !== space) await setOccupant(directory, { phase: 'at', space })
   }
 
   /** Whether `restore` would move files. */
@@ -193,7 +193,7 @@ export class FolderVolumes {
   async restore({ space, keep, failed = [] }: Occupation, signal: AbortSignal): Promise<void> {
     const names = this.#names().filter(each => !this.isMarkedKept(each) && hasSnapshot(this.directoryOf(each), space))
     const stepOf = (name: string) => async () => {
-      await this.#settle(name)
+      await this.settle(name)
       const directory = this.directoryOf(name)
       const isRecorded = findWriter(findOccupant(directory)?.space ?? '') === undefined
       await occupy(directory, isRecorded ? { space, keep, failed } : { space }, signal)
@@ -207,14 +207,14 @@ export class FolderVolumes {
     { version, space }: { version: number; space: string },
     signal: AbortSignal
   ): Promise<void> {
-    for (const name of volumesOf(program)) await this.#settle(name)
+    for (const name of volumesOf(program)) await this.settle(name)
     this.#inUse = volumesOf(program)
     await this.restore({ space }, signal)
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
       const isAbsent = !this.#inUse.includes(name) && !this.isMarkedKept(name)
       if (isAbsent) await this.#undoNewerContent(name, space, signal)
-      const from = ownerOf(directory)
+      const from = findOwnerState(directory)
       // This snapshot would overwrite the volume as soon as the operator removed the mark.
       if (this.isMarkedKept(name)) await noLinks.remove(directoryOf(directory, space))
       if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
@@ -232,22 +232,22 @@ export class FolderVolumes {
   /** Moves the files out of a volume or root that were written after a state which does not use it. They stay with their own state. */
   async #undoNewerContent(name: string, space: string, signal: AbortSignal): Promise<void> {
     const directory = this.directoryOf(name)
-    const isAfterBackup = loosenessOf(directory) === 'newer'
+    const isAfterBackup = findLooseness(directory) === 'newer'
     const wanted = isAfterBackup ? 'none' : findStandIn(directory, space)
     if (wanted === undefined || isOccupant(directory, wanted)) return
-    await this.#settle(name)
+    await this.settle(name)
     // The backup has replaced the states of these snapshots, so none of them may stand in.
-    for (const each of isAfterBackup ? snapshotsIn(directory) : [])
-      if (findNextState([each], space) !== undefined && !mayHaveFiles(this.#paths.state, each))
+    for (const each of isAfterBackup ? listSnapshots(directory) : [])
+      if (findNextState([each], space) !== undefined && !mayHaveFiles(this.paths.state, each))
         await noLinks.remove(directoryOf(directory, each))
     await occupy(directory, { space: wanted }, signal)
   }
 
   /** Whether the files of an unused volume must keep their `owner`, because that state lists them, or because they are a stand-in. */
   #isOfOtherState(directory: string, owner: string, space: string): boolean {
-    const { state } = this.#paths
+    const { state } = this.paths
     if (findNextState([owner], space) !== undefined || existsSync(partsFileOf(state, owner))) return true
-    return !mayHaveFiles(state, owner) && findNextState(snapshotsIn(directory), owner) !== undefined
+    return !mayHaveFiles(state, owner) && findNextState(listSnapshots(directory), owner) !== undefined
   }
 
   /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
@@ -255,9 +255,9 @@ export class FolderVolumes {
     await this.#settleUnused([program])
     for (const name of this.rolledBack(program)) {
       const directory = this.directoryOf(name)
-      if (ownerOf(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
+      if (findOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
       // A process sees the files of its root with other inode numbers.
-      await prepareSnapshot(directory, !this.#isCopy, signal, isRoot(name) ? {} : { openFiles })
+      await prepareSnapshot(directory, this.isDurable, signal, isRoot(name) ? {} : { openFiles })
     }
   }
 
@@ -272,7 +272,7 @@ export class FolderVolumes {
     return this.#inUse
       .filter(name => !this.isMarkedKept(name))
       .map(name => this.directoryOf(name))
-      .filter(each => ownerOf(each) !== undefined)
+      .filter(each => findOwnerState(each) !== undefined)
   }
 
   /** Lists the directories of all volumes. */
@@ -285,12 +285,12 @@ export class FolderVolumes {
     await this.discardCopy()
     await this.#settleUnused(programs)
     const names = new Set(programs.flatMap(each => this.rolledBack(each)))
-    return Array.from(names, name => ({ name, real: this.#realOf(name), copy: this.#copyOf(name) }))
+    return Array.from(names, name => ({ name, real: this.#realOf(name), copy: this.copyDirectoryOf(name) }))
   }
 
   /** Deletes the results of `beginCopy`. */
   async discardCopy(): Promise<void> {
-    for (const name of this.#names()) await noLinks.remove(dirname(this.#copyOf(name)))
+    for (const name of this.#names()) await noLinks.remove(dirname(this.copyDirectoryOf(name)))
   }
 
   /** Sets aside the files that the volumes and roots have of a state which is out of use. */
@@ -313,11 +313,11 @@ export class FolderVolumes {
     named: ReadonlySet<string> = new Set(),
     signal: AbortSignal = new AbortController().signal
   ): Promise<void> {
-    const { state } = this.#paths
+    const { state } = this.paths
     const ended = [...(await this.#endRoots()), ...this.#outdatedRoots()]
     for (const directory of this.#names().map(name => this.#realOf(name))) {
       const standIns = [...named].filter(each => mayHaveFiles(state, each)).map(each => findStandIn(directory, each))
-      for (const space of snapshotsIn(directory)) {
+      for (const space of listSnapshots(directory)) {
         if (findOccupant(directory)?.space === space || named.has(space) || mayHaveFiles(state, space)) continue
         const version =
           findWriter(space) ?? listSetAside(storeOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
@@ -335,9 +335,9 @@ export class FolderVolumes {
     const ended = []
     for (const name of this.#names().filter(each => isRoot(each) && !this.#inUse.includes(each))) {
       const directory = this.#realOf(name)
-      const owner = ownerOf(directory)
+      const owner = findOwnerState(directory)
       // A root that has never had a state belongs to a version that is being rehearsed.
-      if (!existsSync(join(directory, 'occupant')) || (owner !== undefined && mayHaveFiles(this.#paths.state, owner)))
+      if (!existsSync(join(directory, 'occupant')) || (owner !== undefined && mayHaveFiles(this.paths.state, owner)))
         continue
       await occupy(directory, { space: 'none' }, new AbortController().signal)
       ended.push(directory)
@@ -347,8 +347,10 @@ export class FolderVolumes {
 
   /** Some upgrades keep their state, which would then collect roots for ever. Returns the directories of all but each process's last one. */
   #outdatedRoots(): string[] {
-    const space = findOccupant(this.#paths.state)?.space
-    const unused = this.roots().filter(name => !this.#inUse.includes(name) && ownerOf(this.#realOf(name)) === space)
+    const space = findOccupant(this.paths.state)?.space
+    const unused = this.roots().filter(
+      name => !this.#inUse.includes(name) && findOwnerState(this.#realOf(name)) === space
+    )
     // Each mount changes the work folder.
     const usedMs = (name: string) => statSync(join(this.#realOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
     const isLater = (other: string, name: string) => isSameProcess(other, name) && usedMs(other) > usedMs(name)
@@ -369,26 +371,25 @@ export class FolderVolumes {
   ): Promise<void> {
     for (const directory of this.#names().map(name => this.#realOf(name))) {
       const space = findOccupant(directory)?.space ?? ''
-      const isDroppedLater = loosenessOf(directory) === 'dropped' && (findWriter(space) ?? 0) > backup.version
-      if (ownerOf(directory) === undefined && !isDroppedLater) continue
+      const isDroppedLater = findLooseness(directory) === 'dropped' && (findWriter(space) ?? 0) > backup.version
+      if (findOwnerState(directory) === undefined && !isDroppedLater) continue
       await loosen(directory, version, space === backup.space ? 'dropped' : 'newer')
     }
   }
 
   async #settleUnused(programs: readonly Declared[]): Promise<void> {
     for (const name of programs.flatMap(each => volumesOf(each)))
-      if (!this.#inUse.includes(name)) await this.#settle(name)
+      if (!this.#inUse.includes(name)) await this.settle(name)
   }
 
   /** Gives a volume the folder that the operator has named, or else one inside the peer. */
-  async #settle(name: string): Promise<void> {
-    if (this.#isCopy) return
-    const [directory, values] = [this.#realOf(name), this.#config()]
+  protected async settle(name: string): Promise<void> {
+    const [directory, values] = [this.#realOf(name), this.config()]
     this.#assertUsable(name)
     const folder = this.#wanted(name, values)
     if (!existsSync(directory) || !existsSync(folder)) {
       await noLinks.makeFolder(join(directory, 'data'))
-      for (const path of [directory, this.#paths.volumes, this.#paths.root]) await noLinks.sync(path)
+      for (const path of [directory, this.paths.volumes, this.paths.root]) await noLinks.sync(path)
     }
     if (folder === this.#present(name)) return noLinks.makeFolder(storeOf(directory))
     await discardSnapshot(directory)
@@ -397,7 +398,7 @@ export class FolderVolumes {
   }
 
   #assertUsable(name: string): void {
-    const flaw = this.#flawOf(name, this.#config())
+    const flaw = this.#flawOf(name, this.config())
     if (flaw !== undefined) throw new InstarError('StateDamaged', `The volume ${name} cannot be used, because ${flaw}.`)
   }
 
@@ -406,9 +407,9 @@ export class FolderVolumes {
     const [folder, before] = [this.#wanted(name, values), this.#present(name)]
     if (values[prefix + name] !== undefined) {
       const others = namesIn(values).flatMap(each => (each === name ? [] : this.#wanted(each, values)))
-      const flaw = flawOfFolder(folder, [this.#paths.root, ...boundFolders(this.#paths.state), ...others])
+      const flaw = flawOfFolder(folder, [this.paths.root, ...boundFolders(this.paths.state), ...others])
       if (flaw !== undefined) return flaw
-      const keys = this.#paths.keys?.find(each => existsSync(each) && isInside(folder, realpathSync.native(each)))
+      const keys = this.paths.keys?.find(each => existsSync(each) && isInside(folder, realpathSync.native(each)))
       if (keys !== undefined) return `the service could read the keys in ${keys}: move them out of ${folder}`
     }
     if (hasFiles(folder)) return undefined
@@ -431,15 +432,15 @@ export class FolderVolumes {
   }
 
   #names(): string[] {
-    const all = existsSync(this.#paths.volumes) ? noLinks.list(this.#paths.volumes) : []
+    const all = existsSync(this.paths.volumes) ? noLinks.list(this.paths.volumes) : []
     return all.filter(name => /^\w+$/.test(name) && !this.#spared.includes(name))
   }
 
   #realOf(name: string): string {
-    return join(this.#paths.volumes, name)
+    return join(this.paths.volumes, name)
   }
 
-  #copyOf(name: string): string {
+  protected copyDirectoryOf(name: string): string {
     return join(storeOf(this.#realOf(name)), `copy${scratchSuffix}`, name)
   }
 }
@@ -478,58 +479,6 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
   }
 }
 
-/** Returns the state to which the files in a volume's folder belong. */
-function ownerOf(directory: string): string | undefined {
-  const space = findOccupant(directory)?.space
-  return space?.startsWith(loose) === true ? undefined : space
-}
-
-/** Returns the version in the name of files that the record does not know: loose ones, or the root of a start beside another release. */
-function findWriter(space: string): number | undefined {
-  const version = /^(?:loose|beside)\.(\d+)\./.exec(space)?.[1]
-  return version === undefined ? undefined : Number(version)
-}
-
-/** Detaches the files of a volume from their state. Kept files count as kept until a release rolls their volume back again. */
-async function loosen(directory: string, version: number, why: Looseness): Promise<void> {
-  const before = loosenessOf(directory)
-  if (findOccupant(directory) === undefined || before === why || before === 'kept') return
-  await setOccupant(directory, { phase: 'at', space: `${loose}${version}.${randomBytes(4).toString('hex')}.${why}` })
-}
-
-/** Instar 0.4.0 has recorded no reason, so its loose files count as kept. */
-function loosenessOf(directory: string): Looseness | undefined {
-  const space = findOccupant(directory)?.space
-  if (space?.startsWith(loose) !== true) return undefined
-  return (['dropped', 'newer'] as const).find(each => space.endsWith(`.${each}`)) ?? 'kept'
-}
-
-/** Returns the state whose files a volume uses for an older state, of which it has no snapshot. */
-function findStandIn(directory: string, space: string): string | undefined {
-  const occupant = findOccupant(directory)?.space
-  // Without an occupant, a root has ended, but a volume is in the middle of a move.
-  if (occupant === undefined ? isRoot(basename(directory)) : loosenessOf(directory) === 'kept') return undefined
-  const spaces = snapshotsIn(directory).concat(occupant ?? [])
-  return spaces.includes(space) ? undefined : findNextState(spaces, space)
-}
-
-function snapshotsIn(directory: string): string[] {
-  return noLinks.list(join(storeOf(directory), 'files'))
-}
-
-function hasSnapshot(directory: string, space: string): boolean {
-  const isArriving = findOccupant(directory)?.space === space
-  return !isOccupant(directory, space) && (isArriving || existsSync(directoryOf(directory, space)))
-}
-
 function hasFiles(folder: string): boolean {
   return existsSync(folder) && (isClosed(folder) || noLinks.list(realpathSync(folder)).some(isOfService))
-}
-
-function mayHaveFiles(state: string, space: string): boolean {
-  const [path, isInFolder] = [directoryOf(state, space), () => findOccupant(state)?.space === space]
-  // A listed state is still wanted, even if its snapshot of the data folder is missing for now.
-  if (existsSync(partsFileOf(state, space))) return true
-  // The host may move the files between two looks, and their disk may be missing.
-  return isInFolder() || existsSync(path) || isInFolder() || !existsSync(dirname(path))
 }

@@ -7,8 +7,8 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { ConfigValues } from '@instar/simulator-runtime'
 import type { Command } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
 import type { BoundEndpoint } from '../network/ports.js'
 
 interface Values {

@@ -7,12 +7,12 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ContainerFiles } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import type { PartPaths } from '../files/state-parts.js'
-import type { DatabaseWatch } from '../databases/database-watch.js'
-import type { MemberList, MemberSource } from './member-view.js'
+import type { DatabaseWatch } from '../network/database-watch.js'
+import type { MemberList, MemberSource } from '../network/member-view.js'
 import { Ports, type BoundEndpoint } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 import type { StartFacts } from '../supervisor/process-specs.js'
-import type { ProcessHistory } from '../processes/process-history.js'
+import type { ProcessHistory } from './process-history.js'
 
 /** The last lines of a program or migration that failed. */
 export interface ProgramOutput {

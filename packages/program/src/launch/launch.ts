@@ -3,6 +3,7 @@
 import { dirname } from 'node:path'
 import { defined, InstarError, processesOf, requiredConfigOf, stopMsDefault, toConfigCommand } from '@instar/core'
 import { createRedaction, type Command, type Reach, type RunningCommand } from '@instar/sandbox'
+import { viewOfMembers } from '../network/member-view.js'
 import { hasPrivateNetwork } from '../network/ports.js'
 import {
   assertMachineFits,
@@ -13,7 +14,6 @@ import {
 import { databaseValuesOf, toCommandLine } from './command-line.js'
 import type { ProgramJob } from './environment.js'
 import { nameOf } from './job.js'
-import { viewOfMembers } from './member-view.js'
 import { machineZone, ownVariablesOf } from './own-settings.js'
 import { assertMountsUsable, viewOfProgram } from './program-view.js'
 

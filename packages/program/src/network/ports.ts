@@ -24,12 +24,12 @@ import {
   type Program
 } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
+import { readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { readProc } from '@instar/sandbox'
-import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
 import { rootNamesOf, type WithImages } from '../files/roots.js'
+import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
 
 /** An IP address or a name, and a port. */
 export interface Address {

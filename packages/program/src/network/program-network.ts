@@ -27,11 +27,12 @@ import {
 } from '@instar/core'
 import type { DirectPort, Launcher, Namespaces, RootLayers } from '@instar/sandbox'
 import type { ContainerFiles } from '../files/containers.js'
-import { useFileHelper } from '../helper/file-helper.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import { rootNameOf } from '../files/roots.js'
+import { useFileHelper } from '../helper/file-helper.js'
 import { hasPrivateNetwork, loopback, portInside, type BoundEndpoint } from './ports.js'
-import { Doors, hostLines, listenInside, readOrEmpty, relay, relayDatagrams, type DoorsJob } from './relays.js'
+import { Doors, hostLines, listenInside, readOrEmpty, relayDatagrams, type DoorsJob } from './relays.js'
+import { relay } from './sockets.js'
 
 /** The copy of a database in a rehearsal. */
 export interface DatabaseCopy {

@@ -6,10 +6,10 @@ import { connect, isIP, isIPv6, type Server, type Socket } from 'node:net'
 import { hasContainers, type ProgramPlan } from '@instar/core'
 import type { Namespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { databaseServersOf } from '../databases/database-watch.js'
-import type { MemberSource } from '../launch/member-view.js'
+import { databaseServersOf } from './database-watch.js'
+import type { MemberSource } from './member-view.js'
 import { loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
-import { joinSockets, resetSocket } from './sockets.js'
+import { relay } from './sockets.js'
 
 /** Says which doors a network needs. */
 export interface DoorsJob {
@@ -121,19 +121,6 @@ export class Doors {
 
 function isLoopback(host: string): boolean {
   return isIP(host) !== 0 && (host.startsWith('127.') || host === '::1')
-}
-
-/** Passes each connection of a server on to a connection of `reach`. */
-export function relay(server: Server, reach: () => Promise<Socket>): Server {
-  // An error of a listening server concerns only one connection.
-  server.on('error', () => undefined)
-  return server.on('connection', caller => {
-    Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
-    void reach().then(
-      target => joinSockets(caller.setNoDelay(), Object.assign(target, { allowHalfOpen: true }).setNoDelay()),
-      () => resetSocket(caller)
-    )
-  })
 }
 
 /** Listens inside, and passes each connection on. */

@@ -2,7 +2,7 @@
 // half an upload look complete. So every relay of the peer joins and cuts its connections with these functions.
 
 import { readSync } from 'node:fs'
-import { Socket } from 'node:net'
+import { Socket, type Server } from 'node:net'
 import type { Duplex } from 'node:stream'
 
 /** A TCP socket with `allowHalfOpen`, or a connection in a tunnel to a member. */
@@ -20,6 +20,19 @@ const lingerMs = 60_000
 export function joinSockets(first: Connection, second: Connection): void {
   forward(first, second)
   forward(second, first)
+}
+
+/** Passes each connection of a server on to a connection of `reach`. */
+export function relay(server: Server, reach: () => Promise<Socket>): Server {
+  // An error of a listening server concerns only one connection.
+  server.on('error', () => undefined)
+  return server.on('connection', caller => {
+    Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
+    void reach().then(
+      target => joinSockets(caller.setNoDelay(), Object.assign(target, { allowHalfOpen: true }).setNoDelay()),
+      () => resetSocket(caller)
+    )
+  })
 }
 
 /** Closes a connection so that its other end gets an error. Unsent bytes are lost. */

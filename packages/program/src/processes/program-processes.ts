@@ -318,7 +318,8 @@ export class ProgramProcesses {
       if (start.outcome === 'ready' && !killed.signal.aborted) {
         this.portWaitMs = Math.max(this.portWaitMs, start.signMs)
         this.#follow(launched)
-        return this.#send({ event: 'ready', name, isSure: start.isSure })
+        this.#send({ event: 'ready', name, isSure: start.isSure })
+        return
       }
       const exit = await command.kill()
       const late = start.outcome === 'late' ? start.unready : undefined

@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import {
   bundlesOfProgram,
   CallError,
@@ -16,20 +15,21 @@ import {
 } from '@instar/core'
 import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
-import { configOf } from '../launch/command-line.js'
 import { Databases } from '../databases/databases.js'
 import { isOccupant, occupy, occupyAll, type Occupation } from '../files/data-folder.js'
 import { assertParts, recordParts } from '../files/state-parts.js'
-import { assertFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
+import { configOf } from '../launch/command-line.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
 import { enterVolumes, nameOf, withinLimit } from '../launch/job.js'
-import { commandOf, runMigrations, type Migrated, type Migration } from '../switch/migrations.js'
+import { assertLaunchable } from '../launch/launch.js'
+import { assertFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
 import { ProgramGate } from '../network/program-gate.js'
 import { assertNetworkPossible } from '../network/program-network.js'
+import { decideRestart, hasSurvivors, takesCalls } from '../supervisor/queries.js'
+import { LeavingRelease, type Leave } from './leaving-release.js'
+import { commandOf, runMigrations, type Migrated, type Migration } from './migrations.js'
 import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
 import type { Watchdog } from './program-watchdog.js'
-import { assertLaunchable } from '../launch/launch.js'
-import { decideRestart, hasSurvivors, takesCalls } from '../supervisor/queries.js'
 import type { Unready } from './readiness.js'
 
 /** A time in which all processes of a program run. */
@@ -58,21 +58,6 @@ interface Beside {
   ready?: Current
 }
 
-/** A release that takes no new callers, and ends when its running work has ended. */
-interface Leaving extends Leave {
-  readonly processes: ProgramProcesses
-  readonly hurry: AbortController
-  readonly gone: Promise<void>
-}
-
-/** How long a leaving release may go on, and whether it also waits for its `settled` check. */
-interface Leave {
-  readonly limitMs: number
-  readonly mustSettle: boolean
-}
-
-const settledEveryMs = 1000
-
 /**
  * Starts and stops the program of one environment. Call one method at a time.
  *
@@ -81,7 +66,7 @@ const settledEveryMs = 1000
  */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
-  readonly place: Environment
+  readonly environment: Environment
   /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
@@ -95,14 +80,14 @@ export class ProgramRunner {
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
   #beside: Beside | undefined
-  #leaving: Leaving | undefined
+  #leaving: LeavingRelease | undefined
   /** The plan whose callers were let through last. */
   #released: HostPlan | undefined
   /** The processes that the operator wants to restart. */
   readonly #restarts: string[] = []
 
-  constructor(place: Environment, watchdog?: Watchdog) {
-    this.place = place
+  constructor(environment: Environment, watchdog?: Watchdog) {
+    this.environment = environment
     this.#watchdog = watchdog
   }
 
@@ -118,11 +103,7 @@ export class ProgramRunner {
 
   /** A sentence for the status, while the release before an overlap still runs. */
   get leavingWords(): string | undefined {
-    const jobs = this.#leaving?.processes.runs.flatMap(each => (each.over.aborted ? [] : each.job)) ?? []
-    const names = jobs.map(each => each.process.name).join(', ')
-    return (
-      jobs[0] && `Version ${jobs[0].version} still finishes its open requests and work, with these processes: ${names}.`
-    )
+    return this.#leaving?.describe()
   }
 
   /** Whether any process of the program still runs. */
@@ -140,12 +121,13 @@ export class ProgramRunner {
     { version, program }: Pick<ObjectPlan, 'version'> & { readonly program: ProgramPlan },
     { limits, values, signal }: Pick<ProgramJob, 'limits' | 'values' | 'signal'>
   ): ProgramJob {
-    const { place } = this
-    const folderOf = async (bundle: string): Promise<string> => this.#folders.get(bundle) ?? place.folderOf(bundle)
+    const { environment } = this
+    const folderOf = async (bundle: string): Promise<string> =>
+      this.#folders.get(bundle) ?? environment.folderOf(bundle)
     const endpoints = this.#endpointsOf({ program, values }, false)
     const config = configOf(program, values)
     return {
-      ...place,
+      ...environment,
       version,
       program,
       process: mainProcessOf(program),
@@ -162,13 +144,13 @@ export class ProgramRunner {
     { program, values }: Pick<ProgramJob, 'program' | 'values'>,
     isSecond: boolean
   ): ProgramJob['endpoints'] {
-    return () => this.place.bindEndpoints(program, values, isSecond)
+    return () => this.environment.bindEndpoints(program, values, isSecond)
   }
 
   /** Does the slow work for a plan, and checks the new ports of `job`, while the running program still serves. */
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
     for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
-      this.#folders.set(bundle, await this.place.folderOf(bundle))
+      this.#folders.set(bundle, await this.environment.folderOf(bundle))
     // The running program is not stopped for one that this machine cannot start.
     if (this.running?.job.version !== job.version) await assertNetworkPossible(job)
     await job.containers?.prepare(programsOfPlan(plan), job.folderOf)
@@ -234,7 +216,7 @@ export class ProgramRunner {
 
   /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. Releases that overlap use none of those files. */
   async occupy(occupation: Occupation, signal: AbortSignal): Promise<void> {
-    const { stateDirectory, volumes, parts } = this.place
+    const { stateDirectory, volumes, parts } = this.environment
     if (isOccupant(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
     try {
       if (parts !== undefined) assertParts(parts, occupation.space)
@@ -302,7 +284,7 @@ export class ProgramRunner {
     await this.endLeaving()
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
-    const { volumes } = this.place
+    const { volumes } = this.environment
     const upgrade = { upgrade: 'withoutSnapshot', previousVersion: current.job.version } as const
     const job = {
       ...next,
@@ -338,33 +320,18 @@ export class ProgramRunner {
     old.replaced.abort()
     old.end()
     old.processes.resume()
-    this.place.volumes?.spare(old.job.program)
+    this.environment.volumes?.spare(old.job.program)
     this.#watchAll(next)
-    const hurry = new AbortController()
-    this.#leaving = { ...leave, processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
-  }
-
-  async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
-    const untilMs = performance.now() + limitMs
-    // With a `settled` check, the authors say that the workers must finish their jobs.
-    const dismissing = mustSettle ? undefined : processes.workers().then(workers => processes.stop(workers))
-    await this.gate.awaitLeaving(limitMs, hurry)
-    // The last requests may have begun a job.
-    while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
-      if ((await checkLeaving(processes, hurry)) === undefined) break
-      await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
-    }
-    await Promise.all([this.gate.drainLeaving(job.limits.drainMs), dismissing])
-    await processes.close()
-    this.#leaving = undefined
-    this.place.volumes?.spare()
-    this.onLeft?.()
+    this.#leaving = new LeavingRelease({ ...old, ...leave, gate: this.gate }, () => {
+      this.#leaving = undefined
+      this.environment.volumes?.spare()
+      this.onLeft?.()
+    })
   }
 
   /** Ends the last requests of the leaving release, if there is one, and waits until its processes have exited. */
   async endLeaving(): Promise<void> {
-    this.#leaving?.hurry.abort()
-    await this.#leaving?.gone
+    await this.#leaving?.end()
   }
 
   /** Stops the release from `startBeside`, if there is one. It has had no callers. */
@@ -374,10 +341,10 @@ export class ProgramRunner {
     this.#beside = undefined
     await beside.ready?.processes.close()
     const job = this.#current?.job
-    this.place.volumes?.spare(job?.program)
+    this.environment.volumes?.spare(job?.program)
     // This undoes what the start has written into its roots. After a failure, the next start of any release does that.
     if (job !== undefined) await enterVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
-    this.place.volumes?.spare()
+    this.environment.volumes?.spare()
   }
 
   /** Like `enter`, and also brings the own databases to the state. */
@@ -465,8 +432,7 @@ export class ProgramRunner {
    * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
    */
   async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
-    const leaving = name === 'settled' ? this.#leaving : undefined
-    const busy = leaving?.mustSettle === true ? await checkLeaving(leaving.processes, leaving.hurry.signal) : undefined
+    const busy = name === 'settled' ? await this.#leaving?.findWork() : undefined
     if (busy !== undefined) return { ...busy, words: `the previous release still runs, and ${busy.words}` }
     const { running } = this
     if (running !== undefined && canAnswer(running)) {
@@ -486,12 +452,6 @@ export function withPort(plan: HostPlan, program: RunningProgram | undefined): H
 /** Returns the own databases of a job, if its environment has any. */
 export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
-}
-
-/** Runs the `settled` check of a leaving release. A check that cannot run is no reason to wait. */
-async function checkLeaving(processes: ProgramProcesses, hurry: AbortSignal): Promise<Unready | undefined> {
-  const busy = await processes.check('settled', readyCheckMs, hurry).catch(() => undefined)
-  return hurry.aborted || processes.runs.some(each => each.over.aborted) ? undefined : busy
 }
 
 /** The signal of a running program's job belongs to the switch that has started it. */

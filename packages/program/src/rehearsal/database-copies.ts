@@ -12,13 +12,13 @@ import { databasesOf, messageOf, sizeWords, toClause, toDatabaseBinding, type Pr
 import { freeBytes, noLinks, spareBytes } from '@instar/disk'
 import type { Namespaces, RunningCommand } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { inheritedEnvironment } from '../launch/command-line.js'
-import { databaseServersOf } from '../databases/database-watch.js'
 import { Databases, type OwnDatabase } from '../databases/databases.js'
-import { loopback } from '../network/ports.js'
 import { assertSucceeded, createPostgresql } from '../databases/postgresql.js'
+import { inheritedEnvironment } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { untilExit, withinLimit } from '../launch/job.js'
+import { databaseServersOf } from '../network/database-watch.js'
+import { loopback } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 
 interface Copy extends DatabaseCopy {
@@ -59,7 +59,7 @@ export function obstacleToDatabases(programs: readonly ProgramPlan[], values: Co
 /**
  * Gives a rehearsal fresh copies of the own databases. Call `discardDatabaseCopies` in the end.
  *
- * @param job the new version, at the place of the real program
+ * @param job the new version, in the live environment
  * @param obstacle says why the rehearsal is skipped anyway. The function then only times the dumps
  * @returns how long the switch will take to save and check the databases, and why the rehearsal must be skipped
  * @throws InstarError DatabaseFailed if a real database cannot be saved

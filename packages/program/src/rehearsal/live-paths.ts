@@ -6,9 +6,9 @@ import { opendir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf, type ProgramPlan } from '@instar/core'
 import { findIsolationFailure, systemPath } from '@instar/sandbox'
-import { ownMountsOf } from '../launch/own-settings.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { untilExit } from '../launch/job.js'
+import { ownMountsOf } from '../launch/own-settings.js'
 
 /** Says how likely it is that a release needs a live socket or pipe. */
 export type SocketNeed = 'likely' | 'possible' | 'none'

@@ -1,14 +1,17 @@
 // Lists all differences between a rehearsal and the live program. A rehearsal reaches nothing live (R23).
 
 import { randomUUID } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { invariant, mainEndpoint, rehearsalCommandOf } from '@instar/core'
+import { invariant, mainEndpoint, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { Command } from '@instar/sandbox'
 import { runAfterRestore } from '../databases/databases.js'
+import { dataFolderOf } from '../files/binding.js'
+import { FolderVolumes, type VolumeMount } from '../files/folder-volumes.js'
 import type { Environment, ProgramJob } from '../launch/environment.js'
 import { withinLimit } from '../launch/job.js'
-import { membersFileName, type MemberList, type MemberSource } from '../launch/member-view.js'
+import { membersFileName, type MemberList, type MemberSource } from '../network/member-view.js'
 import { loopback, portInside } from '../network/ports.js'
 
 type Copy = Pick<Environment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
@@ -27,7 +30,7 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
     overlays,
     databaseCopies,
     launcher: isolateLauncher(live.launcher),
-    volumes: live.volumes?.forRehearsal(),
+    volumes: live.volumes && new VolumeCopies(live.volumes.paths, live.volumes.config),
     shownDirectory: live.stateDirectory,
     outsideAccess: 'read',
     isDurable: false,
@@ -52,6 +55,27 @@ export function createRehearsalEnvironment(live: Environment, copy: Copy): Envir
       isEntered = true
     },
     onFailed: output => live.onFailed?.({ ...output, rehearsal: true })
+  }
+}
+
+/** The volumes that `beginCopy` has made. */
+class VolumeCopies extends FolderVolumes {
+  protected override readonly isDurable = false
+
+  override directoryOf(name: string): string {
+    return this.copyDirectoryOf(name)
+  }
+
+  override mountsOf(program: ProgramPlan | undefined): VolumeMount[] {
+    return super.mountsOf(program).map(mount => {
+      const directory = this.directoryOf(mount.name)
+      return existsSync(directory) ? { ...mount, copy: dataFolderOf(directory) } : mount
+    })
+  }
+
+  /** A copy never gets an operator's folder. */
+  protected override settle(): Promise<void> {
+    return Promise.resolve()
   }
 }
 

@@ -30,7 +30,7 @@ const suspendMsMax = 10_000
 /** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
 export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, signal: AbortSignal) {
   const { runner, plan, serving, stateDirectory, overlays } = init
-  const { volumes, launcher, stateDirectory: real } = runner.place
+  const { volumes, launcher, stateDirectory: real } = runner.environment
   const programs = [plan, serving.plan].flatMap(programsOfPlan)
   const folders = [...((await volumes?.beginCopy(programs)) ?? []), { name: 'data', real, copy: stateDirectory }]
   const overlay = async (name: string, lower: string, directory: string, from: string): Promise<void> => {

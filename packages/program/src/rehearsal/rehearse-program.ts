@@ -2,7 +2,6 @@
 // Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
 
 import { existsSync } from 'node:fs'
-import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import {
   closing,
@@ -10,7 +9,6 @@ import {
   errorCodeOf,
   grantsOf,
   InstarError,
-  invariant,
   messageOf,
   programsOfPlan,
   rehearsalCommandOf,
@@ -32,13 +30,26 @@ import {
   type Served,
   type StateRehearsal,
   type StateRehearsalReport,
-  type StateRehearsalResult,
-  type Visited
+  type StateRehearsalResult
 } from '@instar/driver'
-import { createRedaction, type Namespaces, type RootLayers } from '@instar/sandbox'
+import { createRedaction, type RootLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
+import { countDifferences } from '../files/compare-folders.js'
+import { discardSnapshot } from '../files/data-folder.js'
+import { directoryOf } from '../files/directories.js'
+import { directoriesOf } from '../launch/job.js'
+import { assertNetworkPossible } from '../network/program-network.js'
+import { databasesOf, ProgramRunner } from '../processes/program-runner.js'
+import type { ReplayTarget, SampledRead } from '../replay/answer.js'
+import type { Baseline } from '../replay/differences.js'
+import { defaultPace, learnBaseline, replayReads, skippedReplay } from '../replay/replay.js'
+import { decideOverlap } from '../switch/overlap.js'
+import { hasTranslators, StateRecord } from '../switch/state-record.js'
+import { switchProgram } from '../switch/switch-program.js'
+import { jobOf } from '../switch/switch-steps.js'
 import {
   copyDatabases,
   discardDatabaseCopies,
@@ -46,27 +57,12 @@ import {
   renewDatabaseCopies,
   type CopiedData
 } from './database-copies.js'
-import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
-import { countDifferences } from '../files/compare-folders.js'
-import { discardSnapshot } from '../files/data-folder.js'
-import { directoryOf } from '../files/directories.js'
-import { decideOverlap } from '../switch/overlap.js'
-import { directoriesOf } from '../launch/job.js'
-import { assertNetworkPossible } from '../network/program-network.js'
-import { databasesOf, ProgramRunner, withPort } from '../processes/program-runner.js'
-import { loopback } from '../network/ports.js'
-import { listenInside } from '../network/relays.js'
 import { estimateSocketNeed, findObstacleToIsolation, listLivePaths } from './live-paths.js'
 import { createMutingLauncher, type MutingLauncher } from './muting-launcher.js'
 import { createRehearsalEnvironment } from './rehearsal-environment.js'
 import { copyFiles, sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
-import type { ReplayTarget, SampledRead } from '../replay/answer.js'
-import type { Baseline } from '../replay/differences.js'
-import { defaultPace, learnBaseline, replayReads, skippedReplay } from '../replay/replay.js'
+import { withTarget, type Visit } from './replay-target.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
-import { hasTranslators, StateRecord } from '../switch/state-record.js'
-import { switchProgram } from '../switch/switch-program.js'
-import { jobOf } from '../switch/switch-steps.js'
 
 interface ProgramRehearsal extends StateRehearsal {
   /** The runner of the real program. */
@@ -76,13 +72,7 @@ interface ProgramRehearsal extends StateRehearsal {
   readonly values: ConfigValues
   /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
   readonly scratch: ScratchFolder
-  readonly visit: <T>(
-    plan: HostPlan,
-    signal: AbortSignal,
-    work: (code: Visited) => Promise<T>,
-    isMuted: boolean,
-    network: Namespaces
-  ) => Promise<T>
+  readonly visit: Visit
   /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly log: Logger
@@ -122,7 +112,7 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
     const counts = overlays.size === 0 || over.aborted || isClear(result)
     // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
     if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
-      for (const each of directoriesOf(runner.place)) await discardSnapshot(each).catch(() => undefined)
+      for (const each of directoriesOf(runner.environment)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
     return [result, counts] as const
   })
@@ -154,7 +144,7 @@ function isClear(result: StateRehearsalResult): boolean {
 
 async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']): Promise<StateRehearsalResult> {
   const { runner, serving, plan, log } = init
-  const { stateDirectory, volumes } = runner.place
+  const { stateDirectory, volumes } = runner.environment
   const scratch = (): ScratchFolder => {
     const store = findBinding(stateDirectory)?.store
     return store === undefined ? init.scratch : new ScratchFolder(join(store, 'scratch'))
@@ -164,7 +154,7 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
   const result = await rehearseOnCopy({ scratch, others, log }, init, (folder, signal) => {
     if (serving === undefined) throw notRunning()
     const copy: CopiedData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
-    const launcher = createMutingLauncher(runner.place.launcher)
+    const launcher = createMutingLauncher(runner.environment.launcher)
     return rehearseIn({ ...init, serving, signal, overlays, launcher, ...copy }).finally(() =>
       discardDatabaseCopies(copy)
     )
@@ -174,15 +164,15 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
 }
 
 function runnerOn(init: OnCopy, isQuiet = false): ProgramRunner {
-  const environment = createRehearsalEnvironment({ ...init.runner.place, launcher: init.launcher }, init)
+  const environment = createRehearsalEnvironment({ ...init.runner.environment, launcher: init.launcher }, init)
   return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
 }
 
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
   // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
   await assertNetworkPossible(jobOf(init, init.plan.object))
-  const { place, running } = init.runner
-  await place.containers?.prepare(programsOfPlan(init.plan), place.folderOf)
+  const { environment, running } = init.runner
+  await environment.containers?.prepare(programsOfPlan(init.plan), environment.folderOf)
   await running?.processes.remember()
   const begunMs = performance.now()
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
@@ -258,7 +248,7 @@ async function findObstacleToCopy(init: OnCopy): Promise<string | undefined> {
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))
     return 'the author does not allow a second instance of the program'
-  if (runner.place.launcher.sandbox === undefined) return 'this peer has no sandbox'
+  if (runner.environment.launcher.sandbox === undefined) return 'this peer has no sandbox'
   const job = jobOf(init, plan.object)
   return obstacleToDatabases(programs, values) ?? findObstacleToIsolation(job, listLivePaths(job, programs))
 }
@@ -285,54 +275,6 @@ async function learn(init: OnCopy): Promise<Learned> {
   } catch (thrown) {
     if (!isVerdict(thrown, signal)) throw thrown
     return { ...nothing('the running release does not start on the copy'), sampled: sample.length }
-  }
-}
-
-/** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
-async function withTarget<T>(
-  { visit, signal, launcher }: OnCopy,
-  { started }: ProgramRunner,
-  plan: HostPlan,
-  reads: readonly SampledRead[],
-  work: (target: ReplayTarget) => Promise<T>,
-  needsHost = reads.some(read => plan.past.some(each => each.revision === read.revision))
-): Promise<T> {
-  invariant(started !== undefined, 'a replay has a started program')
-  const { processes } = started
-  const connect: ReplayTarget['connect'] = name => {
-    const endpoint = processes.endpoints.find(each => each.name === name)
-    return endpoint && processes.network?.connect(endpoint)
-  }
-  if (reads.length > 0) launcher.mute()
-  if (!needsHost) return work({ connect })
-  let working: Promise<T> | undefined
-  const visiting = withNetworkTo(launcher, started.port, network =>
-    visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0, network)
-  )
-  // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
-  return visiting.catch(() => working ?? visiting)
-}
-
-/** Gives `work` a private network that reaches only one port of the machine's loopback (R23). @throws InstarError ProcessNotStarted */
-async function withNetworkTo<T>(
-  launcher: MutingLauncher,
-  port: number | undefined,
-  work: (network: Namespaces) => Promise<T>
-): Promise<T> {
-  const fail = (cause: unknown): never => {
-    throw new InstarError('ProcessNotStarted', `The translators get no private network: ${messageOf(cause)}.`, {
-      cause
-    })
-  }
-  const network = await launcher.openNamespaces({ roots: new Map(), isVolatile: true }).catch(fail)
-  try {
-    network.write('hosts', `${loopback} localhost\n`)
-    if (port === undefined) return await work(network)
-    const address = { host: loopback, port }
-    const door = await listenInside(network, address, async () => createConnection(address)).catch(fail)
-    return await work(network).finally(() => door.close())
-  } finally {
-    await network.close()
   }
 }
 
@@ -405,13 +347,13 @@ async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Ou
     }
   }
   init.onProgress({ stage: 'rehearsing' })
-  const before = await sizeOfCopyOnDisk(runner.place)
+  const before = await sizeOfCopyOnDisk(runner.environment)
   await runner.occupy({ space: serving.meta.spaces.object }, signal)
   const { pauseMs, stagesMs, replay, portWaitMs } = await run(plan, serving.meta, baselines)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
-    bytesAfter: await sizeOfCopiedData(runner.place),
-    diskBytes: (await sizeOfCopyOnDisk(runner.place)) - before
+    bytesAfter: await sizeOfCopiedData(runner.environment),
+    diskBytes: (await sizeOfCopyOnDisk(runner.environment)) - before
   }
   const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay, portWaitMs }) }
   if (back === undefined) return outcome

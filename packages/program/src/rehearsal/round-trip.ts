@@ -22,11 +22,11 @@ import {
   type VersionProgress,
   followsSkip
 } from '@instar/core'
-import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Visited } from '@instar/driver'
-import { compare, excerptOf, type Answer, isContainer } from './answers.js'
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { isSuccess, parseContent, type ReplayTarget, type SampledRead } from '../replay/answer.js'
 import { defaultPace, runPass, senderOf } from '../replay/replay.js'
+import { compare, excerptOf, type Answer, isContainer } from './answers.js'
 
 /** The failure of a test that has compared no answer. */
 export const nothingCompared = 'no query returned data that could be compared'

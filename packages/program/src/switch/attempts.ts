@@ -21,9 +21,9 @@ import { dueToSetAside, markUnique, spacesOf } from '@instar/simulator-runtime/h
 import { assertRoomForRetry } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
 import type { Occupation } from '../files/data-folder.js'
-import { ownMountsOf } from '../launch/own-settings.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
 import { directoriesOf } from '../launch/job.js'
+import { ownMountsOf } from '../launch/own-settings.js'
 
 /** Marks the state that a change is about to build. An upgrade through several versions resumes from `walked`, which needs the mark too. */
 export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
@@ -72,20 +72,23 @@ export function canTakeOutsideData({
 }
 
 /** Whether a disk with data of the program lacks the room that the peer leaves to a running service. */
-export async function isAnyDiskFull(place: Environment): Promise<boolean> {
-  for (const store of directoriesOf(place).map(storeOf).filter(existsSync))
+export async function isAnyDiskFull(environment: Environment): Promise<boolean> {
+  for (const store of directoriesOf(environment).map(storeOf).filter(existsSync))
     if ((await freeBytes(store)) < (await spareBytes(store))) return true
   return false
 }
 
 /** Checks that the retry of an upgrade has room. A rollback and a first attempt always pass. @throws InstarError DiskFull */
 export async function assertRetryFits(
-  place: Environment,
+  environment: Environment,
   { rollBack, steps }: HostPlan,
   meta: StateMeta
 ): Promise<void> {
   if (rollBack !== undefined) return
-  const directories = [...directoriesOf(place), ...(place.databases === undefined ? [] : [place.databases])]
+  const directories = [
+    ...directoriesOf(environment),
+    ...(environment.databases === undefined ? [] : [environment.databases])
+  ]
   for (const { to } of steps.filter(each => each.from >= meta.current)) {
     const due = toOccupation(meta).failed?.filter(space => meta.unique?.[space] === to) ?? []
     await assertRoomForRetry(directories, to, due)

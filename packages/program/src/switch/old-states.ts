@@ -26,10 +26,10 @@ export function hasStatesToRelease(meta: StateMeta, stay: Stay): boolean {
 }
 
 /** Removes old states from the record, and sets those aside that have unique writes. The mark stays until the move is on the disk. */
-export async function releaseStates(place: Environment, record: StateRecord, stay: Stay): Promise<void> {
+export async function releaseStates(environment: Environment, record: StateRecord, stay: Stay): Promise<void> {
   const { db, directory, signal } = record.init
   await record.replace({ ...record.meta, kept: keptOf(record.meta, stay) })
-  await setDueFilesAside(place, record.meta, signal)
+  await setDueFilesAside(environment, record.meta, signal)
   for (const [space, version] of dueToSetAside(record.meta)) {
     await setAside({ db, directory: storeOf(directory) }, space, version, signal)
     await record.replace(unmarkUnique(record.meta, space))
@@ -37,10 +37,10 @@ export async function releaseStates(place: Environment, record: StateRecord, sta
 }
 
 /** Sets aside the files of the marked states that are out of use, in the data folder and in all volumes (R24). It is safe to repeat. */
-export async function setDueFilesAside(place: Environment, meta: StateMeta, signal: AbortSignal): Promise<void> {
+export async function setDueFilesAside(environment: Environment, meta: StateMeta, signal: AbortSignal): Promise<void> {
   for (const [space, version] of dueToSetAside(meta)) {
-    await setFilesAsideOnce(place.stateDirectory, space, version, signal)
-    await place.volumes?.setAside(space, version, signal)
+    await setFilesAsideOnce(environment.stateDirectory, space, version, signal)
+    await environment.volumes?.setAside(space, version, signal)
   }
 }
 
@@ -57,22 +57,22 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
 }
 
 /** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
-export async function deleteSpareCopies(place: Environment, isAsked: boolean): Promise<void> {
-  for (const each of directoriesOf(place)) {
+export async function deleteSpareCopies(environment: Environment, isAsked: boolean): Promise<void> {
+  for (const each of directoriesOf(environment)) {
     await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
     await maybeDeleteBase(each, !isAsked)
   }
 }
 
 /** Spares the next start of the peer the reading of large folders. No program may run any more. */
-export async function saveAllFingerprints(place: Environment): Promise<void> {
-  for (const each of directoriesOf(place)) if (await isLarge(each)) await saveFingerprints(each)
+export async function saveAllFingerprints(environment: Environment): Promise<void> {
+  for (const each of directoriesOf(environment)) if (await isLarge(each)) await saveFingerprints(each)
 }
 
 /** Lists the old states, with the size of all their parts (R26). A shared file counts for the newest state that has it. */
-export async function listOldStates(place: Environment, meta: StateMeta): Promise<readonly OldState[]> {
+export async function listOldStates(environment: Environment, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
-  const sizes = await sizesOfStates(directoriesOf(place), place.databases, spaces)
+  const sizes = await sizesOfStates(directoriesOf(environment), environment.databases, spaces)
   return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
 }
 

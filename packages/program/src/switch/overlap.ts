@@ -9,10 +9,10 @@ import {
   type HostPlan,
   type RehearsedState
 } from '@instar/core'
-import { choicesFor } from '../network/endpoint-binding.js'
 import { isDataFolderUnused } from '../files/directories.js'
 import { rootNamesOf } from '../files/roots.js'
 import type { ProgramJob } from '../launch/environment.js'
+import { choicesFor } from '../network/endpoint-binding.js'
 
 /** Has neither field if the authors have not asked for an overlap, or if no other release runs. */
 export type OverlapDecision = Pick<RehearsedState, 'overlaps' | 'whyNoOverlap'>

@@ -6,8 +6,8 @@
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
 import { failedAt, stateError, withCopyFor } from '@instar/simulator-runtime/host'
-import { decideOverlap } from './overlap.js'
 import { prepareSandboxes } from '../launch/launch.js'
+import { decideOverlap } from './overlap.js'
 import type { StateRecord } from './state-record.js'
 import {
   applyChanges,
@@ -67,14 +67,18 @@ async function stopThenStart(init: Switching): Promise<StateMeta> {
     const next = { ...version, ...describeUpgrade(init, change) }
     const space = change.to.spaces.object
     const migrations = commandsOf(init, change.step)
-    if (change.made !== undefined) await runner.started?.processes.awaitMigrations(init.signal)
-    await runner.stop()
-    if (change.made !== undefined)
-      return void (await runner.start(next, space, await convert(init, change, record.meta, migrations)))
-    // A member of a cluster has no snapshot.
-    if (change.step?.program?.setsOwners) await next.containers?.setOwners(next)
-    await runner.migrate(next, space, migrations)
-    await runner.start(next, space)
+    if (change.made === undefined) {
+      // A member of a cluster has no snapshot.
+      await runner.stop()
+      if (change.step?.program?.setsOwners) await next.containers?.setOwners(next)
+      await runner.migrate(next, space, migrations)
+      await runner.start(next, space)
+    } else {
+      // The version before may be in its first start (R25).
+      await runner.started?.processes.awaitMigrations(init.signal)
+      await runner.stop()
+      await runner.start(next, space, await convert(init, change, record.meta, migrations))
+    }
   })
   return finish(init, record)
 }

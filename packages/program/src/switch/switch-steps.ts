@@ -28,8 +28,10 @@ import { assertRollbackParts, recordParts } from '../files/state-parts.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { directoriesOf, enterVolumes, withinLimit } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
-import { assertNetworkPossible } from '../network/program-network.js'
 import type { Requests } from '../network/program-gate.js'
+import { assertNetworkPossible } from '../network/program-network.js'
+import { commandOf, migrationsOf, runMigrations, type Migrated, type Migration } from '../processes/migrations.js'
+import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import {
   assertRetryFits,
   canTakeOutsideData,
@@ -39,8 +41,6 @@ import {
   toOccupation
 } from './attempts.js'
 import { setDueFilesAside } from './old-states.js'
-import { commandOf, migrationsOf, runMigrations, type Migrated, type Migration } from './migrations.js'
-import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
 
 export interface ProgramSwitch extends RecordPlace {
@@ -115,7 +115,7 @@ export async function prepare({ plan, runner, meta, clock, job, whileClosed }: S
 
 /** Prepares the snapshot or the return to one, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
 export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
-  const { stateDirectory, volumes, isDurable, launcher } = runner.place
+  const { stateDirectory, volumes, isDurable, launcher } = runner.environment
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
   const onProgress = (snapshotBytes: number): void => {
     if (isDue('copy')) clock.reached('loaded', { snapshotBytes })
@@ -126,7 +126,7 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
     const rehearsal = runner.rehearsal?.version === plan.object.version ? undefined : runner.rehearsal
     rehearsal?.end.abort()
     await rehearsal?.ended
-    for (const each of directoriesOf(runner.place)) await loadFingerprints(each)
+    for (const each of directoriesOf(runner.environment)) await loadFingerprints(each)
     await discardSnapshots(runner, Infinity)
     const before = meta && plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before : undefined
     if (before?.current === plan.object.version) {
@@ -134,7 +134,7 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
       await prepareReturn(stateDirectory, before.spaces.object, signal, openFiles)
     }
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
-    await assertRetryFits(runner.place, plan, meta)
+    await assertRetryFits(runner.environment, plan, meta)
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
     if (findOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
@@ -245,14 +245,14 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
 }
 
 /** Deletes the copies of `copyAhead`, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
-export async function discardSnapshots({ place, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
-  if (rehearsal === undefined) for (const each of directoriesOf(place)) await discardSnapshot(each, keptMs)
+export async function discardSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
+  if (rehearsal === undefined) for (const each of directoriesOf(environment)) await discardSnapshot(each, keptMs)
 }
 
 /** Brings the files of the recorded state into the data folder, where a failed or interrupted attempt may have left its own. */
 async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta, discarded?: string): Promise<void> {
   await runner.occupy(toOccupation(meta, discarded), new AbortController().signal)
-  await openDirectory(runner.place.stateDirectory, meta.spaces.object)
+  await openDirectory(runner.environment.stateDirectory, meta.spaces.object)
 }
 
 /** Builds the files of one change. The migration and its reverse both belong to the newer version. */
@@ -288,7 +288,7 @@ export async function convert(
 /** Undoes a failed migration that had only the snapshot's data. Its files are deleted if they would keep the old program down (R24, R27). */
 async function returnOrDiscard(init: ProgramSwitch, recorded: StateMeta, attempt: string): Promise<void> {
   const discard = (): Promise<void> => useRecordedFiles(init, recorded, attempt)
-  if (await isAnyDiskFull(init.runner.place)) return discard()
+  if (await isAnyDiskFull(init.runner.environment)) return discard()
   await useRecordedFiles(init, recorded).catch((error: unknown) => {
     if (errorCodeOf(error) !== 'DiskFull') throw error
     return discard()

@@ -9,8 +9,9 @@ import type { ProgramPlan } from '@instar/core'
 import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
 import { Launcher } from '@instar/sandbox'
+import { createLiveEnvironment } from '../../src/launch/environment.js'
 import { databasesOf, ProgramRunner } from '../../src/processes/program-runner.js'
-import { commandOf } from '../../src/switch/migrations.js'
+import { commandOf } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 
 const node = (code: string) => ['{node}', '-e', `const [, url, file] = process.argv; ${code}`, '{db}', '{file}']

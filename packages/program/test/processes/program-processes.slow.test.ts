@@ -8,7 +8,7 @@ import { beforeEach, expect, it, vi } from 'vitest'
 import { createLiveEnvironment, type ProgramOutput } from '../../src/launch/environment.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { Watchdog } from '../../src/processes/program-watchdog.js'
-import { commandOf } from '../../src/switch/migrations.js'
+import { commandOf } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 
 /** Notes its start and its end in `{data}/order`. It is ready a moment after its start, and does not start while its file `broken` exists. */

@@ -12,7 +12,7 @@ import type { ProgramLease } from '../../src/network/program-gate.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { createRehearsalEnvironment } from '../../src/rehearsal/rehearsal-environment.js'
 import { createLiveEnvironment, type ProgramJob } from '../../src/launch/environment.js'
-import { commandOf } from '../../src/switch/migrations.js'
+import { commandOf } from '../../src/processes/migrations.js'
 import { snapshotAndMigrate } from '../../src/switch/switch-steps.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
@@ -59,7 +59,7 @@ async function useSandbox(): Promise<void> {
 
 function createRehearsal(): ProgramRunner {
   const copy = { stateDirectory: join(folder, 'copy'), databaseCopies: [] }
-  return new ProgramRunner(createRehearsalEnvironment(runner.place, copy))
+  return new ProgramRunner(createRehearsalEnvironment(runner.environment, copy))
 }
 
 function jobWith(

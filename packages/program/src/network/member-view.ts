@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fillMembers, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
-import type { Address } from '../network/ports.js'
+import type { Address } from './ports.js'
 
 /** One entry of the file `{members}`. `endpoints` has a `host:port` for each endpoint that is open to the program. */
 export interface ProgramMember {

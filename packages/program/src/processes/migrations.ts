@@ -6,8 +6,8 @@ import { describeProcessExit } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { listDependencies, mentionsFullDisk, reportFailure, syncChanges, untilExit } from '../launch/job.js'
 import { launch } from '../launch/launch.js'
-import { ProgramProcesses } from '../processes/program-processes.js'
 import { decideStopAfterSteps, findUnsure } from '../supervisor/queries.js'
+import { ProgramProcesses } from './program-processes.js'
 
 /** One command, with the release whose files it sees. */
 export interface Migration {

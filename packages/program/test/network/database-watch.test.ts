@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
-import { DatabaseWatch } from '../../src/databases/database-watch.js'
+import { DatabaseWatch } from '../../src/network/database-watch.js'
 
 const postgresql = { volumes: { db: { kind: 'postgresql' as const } } }
 const other = { volumes: { db: { kind: 'database' as const, save: ['save'], restore: ['restore'] } } }

@@ -5,12 +5,12 @@ import { addAbortListener } from 'node:events'
 import { constants } from 'node:os'
 import { closing, InstarError, processesOf, type HostPlan, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { resizeTerminal, type RunningCommand, type TerminalSize } from '@instar/sandbox'
-import type { ProgramJob } from '../launch/environment.js'
-import { listDependencies } from '../launch/job.js'
-import { ProgramProcesses } from './program-processes.js'
-import type { ProgramRunner } from './program-runner.js'
-import { StateRecord, type RecordPlace } from '../switch/state-record.js'
-import { jobOf } from '../switch/switch-steps.js'
+import type { ProgramJob } from './launch/environment.js'
+import { listDependencies } from './launch/job.js'
+import { ProgramProcesses } from './processes/program-processes.js'
+import type { ProgramRunner } from './processes/program-runner.js'
+import { StateRecord, type RecordPlace } from './switch/state-record.js'
+import { jobOf } from './switch/switch-steps.js'
 
 /** A command of the operator. */
 export interface ExecRequest {

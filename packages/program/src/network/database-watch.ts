@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { databasesOf, errorCodeOf, toDatabaseBinding, type DatabasesOutcome, type Program } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { Address } from '../network/ports.js'
+import type { Address } from './ports.js'
 
 type Declared = Pick<Program, 'volumes'>
 

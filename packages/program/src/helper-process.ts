@@ -1,19 +1,19 @@
 // The process that works on files as the root of the containers. It runs the same functions as the peer, with more rights.
 
 import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
-import { adoptDirectory } from '../files/adopted.js'
-import { sizeOfChanges } from '../files/aside.js'
-import { countDifferences, hasSameFiles } from '../files/compare-folders.js'
-import { DirectoryCopy, type DirectoryCopyInit } from '../files/copy-directory.js'
-import * as dataFolder from '../files/data-folder.js'
-import { deduplicateAside } from '../files/deduplicate-aside.js'
-import { syncTree } from '../files/directories.js'
-import * as imageFiles from '../files/image-files.js'
-import * as owners from '../files/owners.js'
-import { writtenFilesIn } from '../files/roots.js'
-import { loadFingerprints, saveFingerprints } from '../files/snapshot-base.js'
-import { writeClaim } from '../files/stamp.js'
-import { Channel, type Message } from './channel.js'
+import { adoptDirectory } from './files/adopted.js'
+import { sizeOfChanges } from './files/aside.js'
+import { countDifferences, hasSameFiles } from './files/compare-folders.js'
+import { DirectoryCopy, type DirectoryCopyInit } from './files/copy-directory.js'
+import * as dataFolder from './files/data-folder.js'
+import { deduplicateAside } from './files/deduplicate-aside.js'
+import { syncTree } from './files/directories.js'
+import * as imageFiles from './files/image-files.js'
+import * as owners from './files/owners.js'
+import { writtenFilesIn } from './files/roots.js'
+import { loadFingerprints, saveFingerprints } from './files/snapshot-base.js'
+import { writeClaim } from './files/stamp.js'
+import { Channel, type Message } from './helper/channel.js'
 
 const copies = new Map<string, DirectoryCopy>()
 

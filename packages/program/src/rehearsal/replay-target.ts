@@ -1,0 +1,74 @@
+// Connects the replay with a program that runs on a copy, and with its translators.
+
+import { createConnection } from 'node:net'
+import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
+import type { Visited } from '@instar/driver'
+import type { Namespaces } from '@instar/sandbox'
+import { loopback } from '../network/ports.js'
+import { listenInside } from '../network/relays.js'
+import { withPort, type ProgramRunner } from '../processes/program-runner.js'
+import type { ReplayTarget, SampledRead } from '../replay/answer.js'
+import type { MutingLauncher } from './muting-launcher.js'
+
+/** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */
+export type Visit = <T>(
+  plan: HostPlan,
+  signal: AbortSignal,
+  work: (code: Visited) => T | Promise<T>,
+  isMuted?: boolean,
+  network?: Namespaces
+) => Promise<T>
+
+interface Replaying {
+  readonly visit: Visit
+  readonly launcher: MutingLauncher
+  readonly signal: AbortSignal
+}
+
+/** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
+export async function withTarget<T>(
+  { visit, signal, launcher }: Replaying,
+  { started }: ProgramRunner,
+  plan: HostPlan,
+  reads: readonly SampledRead[],
+  work: (target: ReplayTarget) => Promise<T>,
+  needsHost = reads.some(read => plan.past.some(each => each.revision === read.revision))
+): Promise<T> {
+  invariant(started !== undefined, 'a replay has a started program')
+  const { processes } = started
+  const connect: ReplayTarget['connect'] = name => {
+    const endpoint = processes.endpoints.find(each => each.name === name)
+    return endpoint && processes.network?.connect(endpoint)
+  }
+  if (reads.length > 0) launcher.mute()
+  if (!needsHost) return work({ connect })
+  let working: Promise<T> | undefined
+  const visiting = withNetworkTo(launcher, started.port, network =>
+    visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0, network)
+  )
+  // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
+  return visiting.catch(() => working ?? visiting)
+}
+
+/** Gives `work` a private network that reaches only one port of the machine's loopback (R23). @throws InstarError ProcessNotStarted */
+async function withNetworkTo<T>(
+  launcher: MutingLauncher,
+  port: number | undefined,
+  work: (network: Namespaces) => Promise<T>
+): Promise<T> {
+  const fail = (cause: unknown): never => {
+    throw new InstarError('ProcessNotStarted', `The translators get no private network: ${messageOf(cause)}.`, {
+      cause
+    })
+  }
+  const network = await launcher.openNamespaces({ roots: new Map(), isVolatile: true }).catch(fail)
+  try {
+    network.write('hosts', `${loopback} localhost\n`)
+    if (port === undefined) return await work(network)
+    const address = { host: loopback, port }
+    const door = await listenInside(network, address, async () => createConnection(address)).catch(fail)
+    return await work(network).finally(() => door.close())
+  } finally {
+    await network.close()
+  }
+}

@@ -1,0 +1,65 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { StateMeta } from '@instar/core'
+import type { Logger } from 'pino'
+import { findOwnerWarnings } from '../files/foreign-owners.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { exposureWarnings } from '../network/ports.js'
+import type { ProgramGate } from '../network/program-gate.js'
+import { deleteLeftOvers } from './old-states.js'
+
+/** How long the deletion of unused files waits for the requests that are running. */
+const delayMsMax = 50
+
+/** The slow work after a switch: it deletes unused files, and collects the warnings about the running program. */
+export class BackgroundCleanup {
+  /** Resolves when all work that has begun is over. Never rejects. */
+  done = Promise.resolve()
+  readonly #gate: ProgramGate
+  readonly #log: Logger
+  #cancelled = new AbortController()
+  #warnings: readonly string[] = []
+  #ownerWarnings: readonly string[] = []
+
+  constructor(gate: ProgramGate, log: Logger) {
+    this.#gate = gate
+    this.#log = log
+  }
+
+  /** Sentences for the status. */
+  get warnings(): readonly string[] {
+    return [...this.#warnings, ...this.#ownerWarnings]
+  }
+
+  /** Begins the work for a program that runs on the state `meta`, after any earlier work. */
+  begin(job: ProgramJob, meta: StateMeta): void {
+    const { signal } = this.#cancelled
+    this.done = this.done
+      // The callers that have waited for the program get their responses first.
+      .then(() => nextTurn())
+      .then(() => this.#gate.awaitRunning(delayMsMax, signal))
+      .then(() => deleteLeftOvers(job, meta, signal))
+      .then(() => this.#findWarnings(job))
+      .then(() => this.checkOwners(job, signal))
+      .catch((err: unknown) => this.#log.warn({ err }, 'old states could not be deleted; the next switch tries again'))
+  }
+
+  /** Ends the work at its next safe point. Call it before any files move. */
+  async cancel(): Promise<void> {
+    this.#cancelled.abort()
+    await this.done
+    this.#cancelled = new AbortController()
+  }
+
+  /** Updates the warnings about owners that a snapshot cannot keep (R26). Never rejects. */
+  async checkOwners(job: ProgramJob, signal: AbortSignal): Promise<void> {
+    // The snapshot reports a folder that cannot be read.
+    const found = await findOwnerWarnings(job, signal).catch(() => [])
+    if (!signal.aborted) this.#ownerWarnings = found
+  }
+
+  async #findWarnings(job: ProgramJob): Promise<void> {
+    const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
+    for (const warning of found) if (!this.#warnings.includes(warning)) this.#log.warn(warning)
+    this.#warnings = found
+  }
+}
