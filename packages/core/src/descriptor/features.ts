@@ -19,6 +19,7 @@ export const features: readonly Feature[] = [
   { field: 'classes.program.onUpgrade', since: '0.4.0' },
   { field: 'classes.program.image.container', since: '0.4.0' },
   { field: 'classes.program.processes.*.image.container', since: '0.4.0' },
+  { field: 'classes.program.chosen.endpoints.*.optional', since: '0.5.0' },
   { field: 'classes.program.endpoints.*.optional', since: '0.5.0' },
   { field: 'classes.program.image.mounts.*.subpath', since: '0.5.0' },
   { field: 'classes.program.processes.*.image.mounts.*.subpath', since: '0.5.0' },

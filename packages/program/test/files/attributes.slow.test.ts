@@ -63,7 +63,15 @@ describe.each([
 it("an image does not change the operator's mode of an empty bound folder (R26)", needs('root'), async () => {
   const [bundle, folder] = [temporary(tmpdir()), temporary(tmpdir())]
   shell(bundle, `echo [] | install -D /dev/stdin files/${imageTreePath}`)
-  const volume = { folder, image: join(bundle, 'root'), path: '/db', user: undefined, isReadOnly: false, fills: false }
+  const volume = {
+    folder,
+    directory: bundle,
+    image: join(bundle, 'root'),
+    path: '/db',
+    user: undefined,
+    isReadOnly: false,
+    fills: false
+  }
   await fillVolume({ ...volume, isBound: true })
   expect(statSync(folder).mode & 0o777).toBe(0o700)
   await fillVolume({ ...volume, isBound: false })
