@@ -4,7 +4,10 @@ import type { ReadService } from './compose-file.js'
 /** Returns what a compose file says about the container of a service. @throws Error */
 export function containerOf(service: ReadService): Container {
   const { name, network_mode: mode = 'bridge', restart = '' } = service
-  const added = service.cap_add.map(each => each.toUpperCase().replace(/^CAP_/, ''))
+  const added = service.cap_add.map(toCapability)
+  const dropped = service.cap_drop?.map(toCapability) ?? []
+  // As under Docker, `cap_add` wins.
+  const isDropped = (each: string) => (dropped.includes('ALL') || dropped.includes(each)) && !added.includes(each)
   if (!/^(bridge|host|service:.+)$/.test(mode))
     throw new Error(`peers cannot run services.${name}.network_mode ${mode}; remove it`)
   if (added.includes('ALL')) throw new Error(`peers cannot run services.${name}.cap_add ALL; name each capability`)
@@ -19,6 +22,11 @@ export function containerOf(service: ReadService): Container {
     networkOf: /^service:(.+)/.exec(mode)?.[1],
     hostNetwork: mode === 'host' || undefined,
     capabilities: unlessEmpty(added.filter(each => !defaultCapabilities.includes(each))),
+    droppedCapabilities: unlessEmpty(defaultCapabilities.filter(isDropped)),
+    readOnly: service.read_only || undefined,
+    limits: unlessEmpty(toLimits(service)),
+    networks: service.networks,
+    internal: service.internal,
     devices: unlessEmpty(
       Object.fromEntries(service.devices.map(each => [each.target ?? each.source, each.source.replace(/\/$/, '')]))
     )
@@ -30,6 +38,26 @@ export function containerHints(name: string, { hostNetwork, capabilities }: Cont
   const network = `${name} has no endpoints, because its callers reach it directly. They do NOT wait during a switch. It cannot open ports below 1024.`
   const limited = `The capabilities of ${name} do NOT reach the machine's network or clock, and only its root can use them.`
   return [...(hostNetwork ? [network] : []), ...(capabilities ? [limited] : [])]
+}
+
+function toCapability(word: string): string {
+  return word.toUpperCase().replace(/^CAP_/, '')
+}
+
+/** Compose has checked that both forms of a limit agree. Zero and -1 mean no limit, and the lowest limits are Docker's. */
+function toLimits(service: ReadService): NonNullable<Container['limits']> {
+  const { name, deploy } = service
+  const {
+    memory = service.mem_limit,
+    pids = service.pids_limit,
+    cpus = service.cpus ?? 0
+  } = deploy?.resources?.limits ?? {}
+  const ifSet = (amount = 0) => (amount > 0 ? amount : undefined)
+  const limits = defined({ memoryBytes: ifSet(memory), pids: ifSet(pids), milliCpus: ifSet(Math.round(cpus * 1000)) })
+  if ((limits.memoryBytes ?? Infinity) < 6 * 2 ** 20)
+    throw new Error(`services.${name} has a memory limit of only ${memory} bytes; write at least 6m`)
+  if (cpus > 0 && cpus < 0.01) throw new Error(`services.${name} has only ${cpus} cpus; write at least 0.01`)
+  return limits
 }
 
 function tmpfsOf({ tmpfs, volumes, shm_size }: ReadService): Record<string, string[]> {

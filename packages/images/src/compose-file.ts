@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { basename, dirname, posix, relative, resolve } from 'node:path'
 import { envFilesVariable } from '@instar/core'
 import * as z from 'zod'
+import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findCompose, type ComposeService, type MergedFile } from './compose-tool.js'
 import { mapTexts, Variables } from './compose-variables.js'
 import { envFileSchema, namesInEnvFile } from './env-file.js'
@@ -36,6 +37,8 @@ export type ReadService = Omit<ComposeService, 'environment'> & {
   readonly secrets: Readonly<Record<string, string>>
   /** Its further host names. */
   readonly aliases: readonly string[]
+  readonly networks?: ServiceNetworks['networks']
+  readonly internal?: boolean | undefined
 }
 
 /** All that a release takes from a compose file. It holds no value of the author's environment. */
@@ -52,6 +55,7 @@ export interface ComposeFile {
 }
 
 type Fields = Readonly<Record<string, unknown>>
+type Deploy = Fields & { readonly resources?: Fields | null }
 
 /** Reads a compose file and its overrides through Docker Compose. @throws Error */
 export async function readComposeFile(paths: readonly string[], workplace: Workplace): Promise<ComposeFile> {
@@ -66,6 +70,7 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
   const ignored = checkKeys({ ...merged, services: Object.fromEntries(active) })
   const variables = new Variables()
   const prepared = new Map(active.map(([name, fields]) => [name, prepare(name, fields, variables)]))
+  const assigned = assignNetworks(prepared, prepareNetworks(merged, variables))
   const hints = [...prepared].flatMap(([name, fields]) => cutCommandHints(name, fields))
   const expanded = await tool.expand({
     ...Object.fromEntries(skipped.map(name => [name, { image: 'none', profiles: ['none'] }])),
@@ -91,14 +96,14 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     if (files.length > 0) env[envFilesVariable] = files.map(each => toPublicPath(dirname(file), each.path)).join(':')
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
     const secrets = secretsOf(finish(fields['secrets'] ?? []), variables)
-    services.push({ ...service, name, env, volumes, secrets, aliases: aliasesOf(name, fields['networks'], expanded) })
+    const { aliases = [], ...networks } = assigned.get(name) ?? {}
+    services.push({ ...service, name, env, volumes, secrets, ...networks, aliases: aliasesOf(name, aliases, expanded) })
   }
   const listed = (names: Iterable<string>, before: string): string[] =>
     [...names].length === 0 ? [] : [`${before}: ${[...names].join(', ')}.`]
   hints.push(
     ...overrideHints(paths),
     ...listed(ignored, 'These keys change nothing at peers'),
-    ...(JSON.stringify(merged['networks'] ?? {}).includes('"internal":true') ? [internalHint] : []),
     ...listed(skipped, 'These services have `profiles`, and are left out'),
     ...listed(
       variables.fixed,
@@ -117,8 +122,6 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     hints
   }
 }
-
-const internalHint = 'All services reach each other and the internet. `internal: true` does NOT prevent that.'
 
 /** Each secret becomes a value that operators must set. */
 function secretsOf(entries: unknown, variables: Variables): Record<string, string> {
@@ -145,16 +148,28 @@ function overrideHints([file = '', ...named]: readonly string[]): string[] {
     .map(path => `${basename(path)} is LEFT OUT. To include it, name both files: ${basename(file)}:${basename(path)}.`)
 }
 
+/** Replaces each variable by its default. @throws Error that names `place` if one has none */
+function withDefaults(place: string, value: unknown, variables: Variables): unknown {
+  return mapTexts(value, text =>
+    variables.fix(text, variable => {
+      throw new Error(
+        `${place} needs the value of ${variable}, but a release never reads your environment; write the value, or a default as in \${${variable}:-value}`
+      )
+    })
+  )
+}
+
+/** Returns the value of `internal` for each network, without any variable. */
+function prepareNetworks({ networks }: MergedFile, variables: Variables): Map<string, unknown> {
+  const all = Object.entries(networks ?? {})
+  return new Map(
+    all.map(([name, keys]) => [name, withDefaults(`networks.${name}.internal`, keys?.['internal'], variables)])
+  )
+}
+
 /** Returns the used keys of a service without any variable. */
 function prepare(name: string, fields: Fields, variables: Variables): Fields {
-  const fix = (key: string, value: unknown): unknown =>
-    mapTexts(value, text =>
-      variables.fix(text, variable => {
-        throw new Error(
-          `services.${name}.${key} needs the value of ${variable}, but a release never reads your environment; write the value, or a default as in \${${variable}:-value}`
-        )
-      })
-    )
+  const fix = (key: string, value: unknown): unknown => withDefaults(`services.${name}.${key}`, value, variables)
   const mark = (value: unknown): unknown => mapTexts(value, text => variables.mark(text))
   const change = (key: string, value: unknown): unknown => {
     if (key === 'command' || key === 'entrypoint') return mark(value)
@@ -174,12 +189,13 @@ function prepare(name: string, fields: Fields, variables: Variables): Fields {
           source: mapTexts(source, text => variables.fix(text, variable => `/$${variable}`))
         }
       })
+    if (key === 'deploy') return fix(key, { resources: { limits: (value as Deploy).resources?.['limits'] } })
     if (key !== 'healthcheck') return fix(key, value)
     const { test, ...times } = value as Fields
     return { ...(fix(key, times) as Fields), test: mark(test) }
   }
   const used = Object.entries(fields).filter(
-    ([key, value]) => (usedKeys.has(key) || key === 'networks') && value !== null
+    ([key, value]) => (usedKeys.has(key) || partlyUsedKeys.has(key)) && value !== null
   )
   return Object.fromEntries(used.map(([key, value]) => [key, change(key, value)]))
 }
@@ -215,14 +231,15 @@ function cutCommandHints(name: string, fields: Fields): string[] {
   })
 }
 
-function aliasesOf(name: string, networks: unknown, services: Readonly<Record<string, ComposeService>>): string[] {
-  const ofNetworks = z
-    .record(z.string(), z.object({ aliases: z.array(z.string()).optional() }).nullable())
-    .safeParse(networks).data
+function aliasesOf(
+  name: string,
+  ofNetworks: readonly string[],
+  services: Readonly<Record<string, ComposeService>>
+): string[] {
   const names = [
     services[name]?.container_name,
     services[name]?.hostname,
-    ...Object.values(ofNetworks ?? {}).flatMap(each => each?.aliases ?? []),
+    ...ofNetworks,
     ...Object.values(services).flatMap(each =>
       each.links.filter(link => link.startsWith(`${name}:`)).map(link => link.slice(name.length + 1))
     )
@@ -245,8 +262,25 @@ const usedKeys = new Set([
     'container_name',
     'hostname'
   ],
-  ...['extra_hosts', 'restart', 'stop_grace_period', 'stop_signal', 'network_mode', 'cap_add', 'devices']
+  ...['extra_hosts', 'restart', 'stop_grace_period', 'stop_signal', 'network_mode', 'cap_add', 'devices'],
+  ...['cap_drop', 'read_only', 'mem_limit', 'pids_limit', 'cpus']
 ])
+
+/** The keys of which a release uses a part. Each function lists the other keys inside. */
+const partlyUsedKeys = new Map<string, (value: Deploy) => string[]>([
+  [
+    'deploy',
+    value => [
+      ...keysExcept(value, 'resources'),
+      ...keysExcept(value.resources, 'limits').map(key => `resources.${key}`)
+    ]
+  ],
+  ['networks', value => Object.values(value).flatMap(each => keysExcept(each, 'internal', 'aliases'))]
+])
+
+function keysExcept(value: unknown, ...used: readonly string[]): string[] {
+  return Object.keys((typeof value === 'object' && value) || {}).filter(key => !used.includes(key))
+}
 
 const always = (): boolean => true
 const every = (pattern: RegExp) => (value: unknown) => [value].flat().every(each => pattern.test(String(each)))
@@ -256,8 +290,8 @@ const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
   ...Object.fromEntries(
     [
       ...['build', 'pull_policy', 'develop', 'attach', 'labels', 'label_file', 'annotations', 'logging'],
-      ...['init', 'tty', 'stdin_open', 'cap_drop', 'read_only', 'ulimits', 'pids_limit', 'cpus'],
-      ...['cpu_shares', 'mem_limit', 'mem_reservation', 'memswap_limit', 'mem_swappiness', 'oom_score_adj']
+      ...['init', 'tty', 'stdin_open', 'ulimits'],
+      ...['cpu_shares', 'mem_reservation', 'memswap_limit', 'mem_swappiness', 'oom_score_adj']
     ].map(key => [key, always])
   ),
   networks: value => !/"(ipv[46]_address|mac_address|link_local_ips)"/.test(JSON.stringify(value)),
@@ -294,7 +328,10 @@ function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
   const check = (prefix: string, fields: object | null, isIgnored: (key: string, value: unknown) => boolean): void => {
     for (const [key, value] of Object.entries(fields ?? {})) {
       if (key.startsWith('x-')) continue
-      if (isIgnored(key, value)) ignored.add(key)
+      const inner = partlyUsedKeys
+        .get(key)?.((value ?? {}) as Fields)
+        .map(each => `${key}.${each}`)
+      if (isIgnored(key, value)) for (const each of inner ?? [key]) ignored.add(each)
       else refused.push(`${prefix}${key} (${advice[key] ?? 'remove it'})`)
     }
   }

@@ -12,6 +12,7 @@ const fields = z.record(z.string(), z.unknown())
 const mergedSchema = z.looseObject({
   services: z.record(z.string(), fields),
   volumes: z.record(z.string(), fields.nullable()).nullish(),
+  networks: z.record(z.string(), fields.nullable()).nullish(),
   secrets: z.record(z.string(), z.object({ file: z.string().optional() }).nullable()).nullish()
 })
 
@@ -19,6 +20,8 @@ const mergedSchema = z.looseObject({
 export type MergedFile = z.infer<typeof mergedSchema>
 
 const words = z.array(z.string()).nullish()
+const amount = z.coerce.number().optional()
+const limitsSchema = z.object({ memory: amount, pids: amount, cpus: amount })
 const serviceSchema = z.object({
   image: z.string(),
   platform: z.string().optional(),
@@ -39,6 +42,12 @@ const serviceSchema = z.object({
   expose: z.array(z.coerce.string()).default([]),
   extra_hosts: z.array(z.string()).default([]),
   cap_add: z.array(z.string()).default([]),
+  cap_drop: z.array(z.string()).optional(),
+  read_only: z.boolean().optional(),
+  mem_limit: amount,
+  pids_limit: amount,
+  cpus: amount,
+  deploy: z.object({ resources: z.object({ limits: limitsSchema.optional() }).optional() }).optional(),
   devices: z.array(z.object({ source: z.string(), target: z.string().optional() })).default([]),
   depends_on: z.record(z.string(), z.object({ condition: z.string() })).default({}),
   healthcheck: z

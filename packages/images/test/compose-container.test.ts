@@ -1,4 +1,4 @@
-import type { Container } from '@instar/core'
+import { defaultCapabilities, type Container } from '@instar/core'
 import { expect, it } from 'vitest'
 import { containerHints, containerOf } from '../src/compose-container.js'
 import type { ReadService } from '../src/compose-file.js'
@@ -18,6 +18,12 @@ it.each<[Partial<ReadService>, Container]>([
   [{ network_mode: 'service:vpn' }, { networkOf: 'vpn' }],
   [{ cap_add: ['cap_net_raw', 'CHOWN'] }, { capabilities: ['NET_RAW'] }],
   [{ devices: [{ source: '/dev/dri/', target: '/dev/gpu' }] }, { devices: { '/dev/gpu': '/dev/dri' } }],
+  [
+    { cap_drop: ['cap_kill', 'NET_RAW'], read_only: true },
+    { droppedCapabilities: ['KILL'], readOnly: true }
+  ],
+  [{ cap_drop: ['all'], cap_add: defaultCapabilities.slice(1) }, { droppedCapabilities: ['AUDIT_WRITE'] }],
+  [{ mem_limit: 0, pids_limit: -1, cpus: 0, read_only: false }, {}],
   [{ shm_size: '1000' }, { tmpfs: { '/dev/shm': ['size=1000'] } }],
   [{ tmpfs: ['/a', '/b:ro,size=1m'] }, { tmpfs: { '/a': [], '/b': ['ro', 'size=1m'] } }],
   [{ volumes: [{ type: 'tmpfs', target: '/a', tmpfs: { mode: 0o700 } }] }, { tmpfs: { '/a': ['mode=700'] } }]
@@ -35,6 +41,11 @@ it.each(Object.entries({ 500: 500, '2k': 2048, '64M': 67_108_864, '1.5gb': 1_610
 
 it.each(['none', 'container:host', 'bridge2'])('refuses the network mode %s', mode => {
   expect(() => containerOf(createService({ network_mode: mode }))).toThrow(`services.web.network_mode ${mode}`)
+})
+
+it('refuses limits that Docker finds too low', () => {
+  expect(() => containerOf(createService({ mem_limit: 512 }))).toThrow('only 512 bytes; write at least 6m')
+  expect(() => containerOf(createService({ cpus: 0.001 }))).toThrow('only 0.001 cpus; write at least 0.01')
 })
 
 it('refuses a request for all capabilities', () => {

@@ -84,6 +84,29 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(notes).toContain('left out: tools.')
   })
 
+  it('gives both forms of limits and the networks to its containers, and names the unused keys inside them', async () => {
+    const build = await createProject()
+    const { program, notes } = await build(`
+      services:
+        web: { image: ./app, ports: ['80'], mem_limit: '\${MEMORY:-1.5g}', pids_limit: 20, cpus: 0.01, deploy: { replicas: 1 } }
+        db:
+          image: ./app
+          networks: { back: { aliases: [store] } }
+          deploy: { resources: { limits: { memory: 50M, pids: 7, cpus: '0.3' }, reservations: { memory: $UNUSED } } }
+      networks: { back: { internal: '\${CLOSED:-true}', driver: bridge } }`)
+    expect([program, program.processes?.['db']].map(each => each?.image?.container)).toEqual([
+      { limits: { memoryBytes: 1536 * 2 ** 20, pids: 20, milliCpus: 10 }, networks: { default: [] } },
+      {
+        limits: { memoryBytes: 50 * 2 ** 20, pids: 7, milliCpus: 300 },
+        networks: { back: ['store'] },
+        internal: true
+      }
+    ])
+    expect(notes).toContain('change nothing at peers: deploy.replicas, deploy.resources.reservations, networks.driver.')
+    const endpoints = { ...program.endpoints, raw: { kind: 'direct', port: 9, process: 'db' } } as const
+    expect(flawOfProgram({ ...program, endpoints })).toContain('db has only internal networks')
+  })
+
   it("takes no value from the author's environment or from any of its files", async () => {
     const names = ['PLAIN', 'BARE', 'DEFAULT', 'NEEDED', 'WORD', 'TAG', 'PORT', 'PLACE', 'NESTED', 'EXTENDED', 'OTHER']
     const values = names.map(name => `${name}=marker`).join('\n')

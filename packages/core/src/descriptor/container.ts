@@ -15,6 +15,8 @@ const device = String.raw`/dev(?:/\w[\w.:+-]{0,200}){1,5}`
 /** Matches the name of a grant. Its groups are the process and the request. */
 export const grantPattern = new RegExp(String.raw`^grant\.([\w.-]{1,64}?)\.(network|${capability}|${device})$`)
 
+const capabilities = z.array(z.string().regex(new RegExp(`^${capability}$`))).max(64)
+
 /** The settings of a container. Their meanings are those of a compose file. */
 export const containerSchema = z
   .strictObject({
@@ -39,7 +41,19 @@ export const containerSchema = z
     /** The process whose network this one shares. */
     networkOf: processName,
     hostNetwork: z.boolean(),
-    capabilities: z.array(z.string().regex(new RegExp(`^${capability}$`))).max(64),
+    /** The networks of the container, each with its further host names there. It reaches only their members. Default: the network `default`. */
+    networks: z
+      .record(z.string().regex(/^[\w.-]{1,255}$/), z.array(processName).max(16))
+      .refine(all => Object.keys(all).length > 0 && Object.keys(all).length <= 16, 'name 1 to 16 networks'),
+    /** Whether all its networks are internal, so that it has no way out. */
+    internal: z.boolean(),
+    capabilities,
+    /** The default capabilities that the container does not get. */
+    droppedCapabilities: capabilities,
+    /** Whether the container can write only to its mounts. */
+    readOnly: z.boolean(),
+    /** The limits of all its processes together. `pids` also counts threads, and 1000 `milliCpus` are one processor. */
+    limits: z.strictObject({ memoryBytes: z.int().min(1), pids: z.int().min(1), milliCpus: z.int().min(10) }).partial(),
     /** The device of the machine at each path. */
     devices: z.record(absolutePath, z.string().regex(new RegExp(`^${device}$`), 'must be a path below /dev'))
   })

@@ -317,6 +317,9 @@ function flawOfProcesses(program: Program): string | undefined {
     const other = processes.find(each => each.name === shared)?.image?.container
     if (shared !== undefined && (other === undefined || other.networkOf !== undefined || other.hostNetwork === true))
       return `the process ${name} shares the network of ${shared}, so give that process a network of its own`
+    const direct = endpoints.find(each => each.kind === 'direct' && listensAt(process, each))
+    if (direct !== undefined && (other ?? image?.container)?.internal === true)
+      return `the process ${name} has only internal networks, so give its endpoint ${direct.name} the kind tcp`
     if (hasContainers(process) !== hasContainers(program))
       return 'only some processes are containers, so release it again'
     if (Object.values(image?.mounts ?? {}).some(each => each.subpath && !(each.volume && hasContainers(process))))
