@@ -1,3 +1,4 @@
+export type { BridgeMember } from './bridge-commands.js'
 export { followLines, HostOutput } from './host-output.js'
 export { type ImageRoot, resolveInRoot } from './images/image-root.js'
 export { userOf } from './one-user/image-user.js'

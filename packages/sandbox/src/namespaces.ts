@@ -8,7 +8,7 @@
 // A socket stays in the network in which it was made. So the holder only makes sockets and hands them to the peer, which carries the data.
 // Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
 //
-// Each container has a further holder for its own network. The first holder then has the bridge between those networks, and no way out.
+// Each container has a further holder for its own network. The first holder then has the bridges between those networks, and no way out.
 
 import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import type { Socket as UdpSocket } from 'node:dgram'
@@ -18,6 +18,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { removeDirectory } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { toBridgeCommands, toMemberCommands, type BridgeMember } from './bridge-commands.js'
 import { findExecutable, systemPath } from './executables.js'
 import { toEnterOptions, toHolderLaunch, type NamespacesInit } from './holder-arguments.js'
 import { openWithoutLinks } from './machine.js'
@@ -118,21 +119,18 @@ export class Namespaces {
     return [nsenter, ...toEnterOptions(this.#init, this.#pid, networkPid, process.getuid?.() === 0)]
   }
 
-  /** Connects other networks by a bridge in this one. They all end together. @param others by their addresses in a block of 32 */
-  async bridge(address: string, others: ReadonlyMap<string, Namespaces>): Promise<void> {
-    const up = (own: string, name: string): string[] => [`address add ${own}/27 dev ${name}`, `link set ${name} up`]
-    const nameIn = (other: Namespaces): string => (other.#pasta === undefined ? 'eth0' : 'eth1')
+  /** Connects other networks by bridges in this one, which has `address` on each. They all end together. */
+  async bridge(address: string, others: ReadonlyMap<BridgeMember, Namespaces>): Promise<void> {
     this.#attached.push(...others.values())
     for (const other of others.values()) void other.#exited.then(() => this.close())
-    const links = this.#attached.map(
-      (other, i) => `link add veth${i} up master bridge0 type veth peer ${nameIn(other)} netns ${other.#pid}`
-    )
-    await this.#configure([
-      'link add bridge0 address 02:00:00:00:00:02 type bridge',
-      ...up(address, 'bridge0'),
-      ...links
-    ])
-    await Promise.all([...others].map(([own, other]) => other.#configure(up(own, nameIn(other)))))
+    const members = [...others].map(([each, other]) => ({
+      ...each,
+      other,
+      pid: other.#pid,
+      hasPasta: other.#pasta !== undefined
+    }))
+    await this.#configure(toBridgeCommands(address, members))
+    await Promise.all(members.map(each => each.other.#configure(toMemberCommands(each, members))))
   }
 
   async #configure(lines: readonly string[]): Promise<void> {

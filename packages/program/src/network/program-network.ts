@@ -5,7 +5,7 @@
 // - A *door* is a loopback address inside that the peer relays to the same address on the machine. Bound databases, the members' addresses
 //   and a local DNS resolver have doors.
 //
-// Each container has such a network for itself. A bridge connects them, and the peer calls them from the bridge's address.
+// Each container has such a network for itself. Bridges connect them (topology.ts), and the peer calls them from the bridges' address.
 //
 // Without an uplink, a network has only its published endpoints, and doors to the copies of its databases.
 
@@ -33,6 +33,7 @@ import { useFileHelper } from '../helper/file-helper.js'
 import { hasPrivateNetwork, loopback, portInside, type BoundEndpoint } from './ports.js'
 import { Doors, hostLines, listenInside, readOrEmpty, relayDatagrams, type DoorsJob } from './relays.js'
 import { relay } from './sockets.js'
+import { addressOf, gateway, isInternal, listHostNames, planBridges } from './topology.js'
 
 /** The copy of a database in a rehearsal. */
 export interface DatabaseCopy {
@@ -69,8 +70,6 @@ export interface ProgramNetwork {
   readonly close: () => Promise<void>
 }
 
-/** The peer's address on the bridge. Like Docker's, it lies in 172.16.0.0/12, where applications expect their proxy. */
-const gateway = '172.29.254.129'
 const udpQuietMs = 120_000
 
 /**
@@ -168,36 +167,29 @@ async function openNamespaces(
   if (!hasContainers(program)) return [await launcher.openNamespaces({ roots, ports: portsAt(loopback) }), new Map()]
   const users = launcher.sandbox && (await useFileHelper())
   const hasOwn = ({ networkOf, hostNetwork }: Container = {}) => networkOf === undefined && !(hasUplink && hostNetwork)
-  const addresses = processesOf(program).flatMap(each =>
-    hasOwn(each.image?.container) ? addressOf(program, each.name) : []
-  )
+  const names = processesOf(program).flatMap(each => (hasOwn(each.image?.container) ? each.name : []))
   const first = launcher.openNamespaces({ roots, users })
-  const others = addresses.map(each => launcher.openNamespaces({ roots: new Map(), users, ports: portsAt(each) }))
-  const opened = await Promise.allSettled([first, ...others])
+  const others = planBridges(program, names).map(async member => {
+    const ports = isInternal(program, member.address) ? undefined : portsAt(member.address)
+    return [member, await launcher.openNamespaces({ roots: new Map(), users, ports })] as const
+  })
+  const opened = await Promise.allSettled([first, ...others.map(async each => (await each)[1])])
   try {
     const [shared, ...own] = await Promise.all([first, ...others])
-    const bridged = new Map(own.map((each, i) => [addresses[i] ?? '', each]))
-    await shared.bridge(gateway, bridged)
-    return [shared, bridged]
+    await shared.bridge(gateway, new Map(own))
+    return [shared, new Map(own.map(([{ address }, each]) => [address, each]))]
   } catch (thrown) {
     for (const each of opened) if (each.status === 'fulfilled') await each.value.close()
     throw thrown
   }
 }
 
-/** Returns the address at which the peer and the other processes reach a process. Default: the main process. */
-function addressOf(program: ProgramPlan, name = program.name ?? 'main'): string {
-  if (!hasContainers(program)) return loopback
-  const processes = processesOf(program)
-  const owner = processes.find(each => each.name === name)?.image?.container?.networkOf ?? name
-  return gateway.replace(/\d+$/, last => `${Number(last) + 1 + processes.findIndex(each => each.name === owner)}`)
-}
-
 /**
  * Whether the peer carries a UDP endpoint itself, which hides the callers' addresses. Pasta may not open a port below 1024. Debian 12's
- * also drops the answers to callers on loopback, if the outer and the inner port differ.
+ * also drops the answers to callers on loopback, if the outer and the inner port differ. An internal container has no pasta.
  */
 function isRelayed(program: ProgramPlan, endpoint: BoundEndpoint): boolean {
+  if (isInternal(program, addressOf(program, endpoint.process))) return endpoint.kind === 'udp'
   const host = outerHostOf(endpoint)
   const hasLocalCallers = host === loopback || (host === '0.0.0.0' && hasContainers(program))
   return (
@@ -237,11 +229,8 @@ function toDirectPorts(endpoint: BoundEndpoint): DirectPort[] {
 }
 
 /** Returns the text of /etc/hosts. The processes come first, so that they hide machines with the same names. */
-function hostsOf(program: ProgramPlan): string {
-  const own = processesOf(program).flatMap(({ name, aliases = [] }) =>
-    [name, ...aliases].map(each => [addressOf(program, name), each])
-  )
-  const lines = [[loopback, 'localhost'], ...own, ['::1', 'localhost']]
+function hostsOf(program: ProgramPlan, viewer?: string): string {
+  const lines = [[loopback, 'localhost'], ...listHostNames(program, viewer), ['::1', 'localhost']]
   const others = hostLines().filter(([, ...aliases]) => !lines.some(([, name = '']) => aliases.includes(name)))
   return toLines([...lines, ...others, [loopback, hostname()]])
 }
@@ -261,10 +250,14 @@ export function networkFilesOf(
   const extra = Object.entries(hosts).map(([host, ip]) => [ip === 'host-gateway' ? (machine() ?? gateway) : ip, host])
   const first = toLines([...extra, [isOfMachine ? loopback : addressOf(program, name), ownName]])
   const resolvers = hasUplink ? readOrEmpty('/etc/resolv.conf') : ''
+  // Without a resolver, the lookup of an unknown name fails at once.
+  const relayed = isInternal(program, addressOf(program, name))
+    ? ''
+    : `nameserver ${gateway}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`
   return {
     '/etc/hostname': `${ownName}\n`,
-    '/etc/hosts': first + (isOfMachine ? readOrEmpty('/etc/hosts') : hostsOf(program)),
-    '/etc/resolv.conf': isOfMachine ? resolvers : `nameserver ${gateway}\n${resolvers.replace(/^nameserver.*\n?/m, '')}`
+    '/etc/hosts': first + (isOfMachine ? readOrEmpty('/etc/hosts') : hostsOf(program, name)),
+    '/etc/resolv.conf': isOfMachine ? resolvers : relayed
   }
 }
 

@@ -10,6 +10,7 @@ import { databaseServersOf } from './database-watch.js'
 import type { MemberSource } from './member-view.js'
 import { loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
 import { relay } from './sockets.js'
+import { isInternal } from './topology.js'
 
 /** Says which doors a network needs. */
 export interface DoorsJob {
@@ -90,13 +91,18 @@ export class Doors {
     const [network, bridge] = [this.#namespaces, this.#bridge]
     const asked = bridge ? resolvers.slice(0, 1) : hasContainers(this.#job.program) ? [] : resolvers.filter(isPossible)
     const servers = bridge ? [] : [...this.#databases, ...(this.#job.members?.addresses() ?? [])].filter(isPossible)
+    // DNS queries would carry data out of an internal network.
+    const admit = async <T>(sender: string | undefined, open: () => T): Promise<T> =>
+      bridge && isInternal(this.#job.program, sender) ? Promise.reject(new Error('its networks are internal')) : open()
     const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
     for (const { host, port } of [...servers, ...asked])
       wanted.set(`tcp ${host} ${port}`, () =>
-        listenInside(network, { host: bridge ?? host, port }, () => Promise.resolve(connect(port, host)))
+        listenInside(network, { host: bridge ?? host, port }, caller =>
+          admit(caller.remoteAddress, () => connect(port, host))
+        )
       )
     for (const each of asked) {
-      const open = () => Promise.resolve(createSocket(isIPv6(each.host) ? 'udp6' : 'udp4'))
+      const open = (sender: string) => admit(sender, () => createSocket(isIPv6(each.host) ? 'udp6' : 'udp4'))
       wanted.set(`udp ${each.host}`, async () =>
         relayDatagrams(await network.bind(bridge ?? each.host, dnsPort), open, each, dnsAnswerMs)
       )
@@ -127,7 +133,7 @@ function isLoopback(host: string): boolean {
 export async function listenInside(
   network: Namespaces,
   { host, port }: Address,
-  reach: () => Promise<Socket>
+  reach: (caller: Socket) => Promise<Socket>
 ): Promise<Server> {
   return relay(Object.assign(await network.listen(host, port), { maxConnections: socketsPerDoorMax }), reach)
 }
@@ -135,7 +141,7 @@ export async function listenInside(
 /** Passes each datagram on to `target`, and the answers back. Each sender gets a socket of `open`, until it has been quiet for `quietMs`. */
 export function relayDatagrams(
   door: UdpSocket,
-  open: () => Promise<UdpSocket>,
+  open: (sender: string) => Promise<UdpSocket>,
   target: Address,
   quietMs: number
 ): UdpSocket {
@@ -155,7 +161,7 @@ export function relayDatagrams(
     const key = `${address} ${port}`
     if (!senders.has(key)) {
       if (senders.size >= socketsPerDoorMax) end(senders.keys().next().value)
-      const socket = open().then(async each => {
+      const socket = open(address).then(async each => {
         each.on('error', drop).on(
           'message',
           answer =>

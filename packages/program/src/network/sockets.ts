@@ -23,12 +23,12 @@ export function joinSockets(first: Connection, second: Connection): void {
 }
 
 /** Passes each connection of a server on to a connection of `reach`. */
-export function relay(server: Server, reach: () => Promise<Socket>): Server {
+export function relay(server: Server, reach: (caller: Socket) => Promise<Socket>): Server {
   // An error of a listening server concerns only one connection.
   server.on('error', () => undefined)
   return server.on('connection', caller => {
     Object.assign(caller, { allowHalfOpen: true }).on('error', () => undefined)
-    void reach().then(
+    void reach(caller).then(
       target => joinSockets(caller.setNoDelay(), Object.assign(target, { allowHalfOpen: true }).setNoDelay()),
       () => resetSocket(caller)
     )

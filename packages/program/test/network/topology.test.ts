@@ -1,0 +1,43 @@
+import type { Container, ProgramPlan } from '@instar/core'
+import { expect, it } from 'vitest'
+import { addressOf, isInternal, listHostNames, planBridges } from '../../src/network/topology.js'
+import { image, plainProgram } from '../jobs.js'
+
+const service = (container: Container) => ({ bundle: 'own', run: ['serve'], image: { ...image, container } })
+const program: ProgramPlan = {
+  ...plainProgram,
+  ...service({ networks: { default: ['site'], back: ['api'] } }),
+  name: 'web',
+  processes: {
+    db: { ...service({ networks: { back: [] }, internal: true }), aliases: ['postgres'] },
+    exporter: service({ networkOf: 'db' }),
+    proxy: service({})
+  }
+}
+
+it('gives each network a bridge', () => {
+  expect(planBridges(program, ['web', 'db', 'proxy'])).toEqual([
+    { address: '172.29.254.130', bridges: [0, 1] },
+    { address: '172.29.254.131', bridges: [1] },
+    { address: '172.29.254.133', bridges: [0] }
+  ])
+})
+
+it.each([
+  ['web', 'web site api db postgres exporter proxy'],
+  ['db', 'web api db postgres exporter'],
+  ['exporter', 'web api db postgres exporter'],
+  ['proxy', 'web site proxy']
+])('%s resolves only the names in its own networks', (viewer, names) => {
+  expect(listHostNames(program, viewer).map(([, name]) => name)).toEqual(names.split(' '))
+})
+
+it('a container that shares an internal network has no way out either', () => {
+  const internal = ['web', 'db', 'exporter', 'proxy'].filter(name => isInternal(program, addressOf(program, name)))
+  expect(internal).toEqual(['db', 'exporter'])
+})
+
+it('processes that are no containers find each other on loopback', () => {
+  const names = listHostNames({ ...plainProgram, processes: { worker: { run: ['work'] } } })
+  expect(names.join(' ')).toBe('127.0.0.1,main 127.0.0.1,worker')
+})

@@ -1,0 +1,58 @@
+// Builds the input of `ip -batch` that connects containers. Each network of a compose file is a bridge, so no packet passes between two
+// containers without a common network.
+//
+// A container has the same address on all its bridges, and so has the peer. The first interface has the route to the whole block of 32
+// addresses. A neighbour on a later bridge gets a route of its own. Both sides choose their lowest common bridge.
+
+/** The network namespace of a container. */
+export interface BridgeMember {
+  readonly address: string
+  /** The numbers of its bridges, in ascending order. */
+  readonly bridges: readonly number[]
+}
+
+interface RunningMember extends BridgeMember {
+  /** A process in the namespace. */
+  readonly pid: number
+  /** Pasta has taken the name eth0. */
+  readonly hasPasta: boolean
+}
+
+/** Returns the commands for the namespace that has the bridges. They also create the interfaces of the members. */
+export function toBridgeCommands(address: string, members: readonly RunningMember[]): string[] {
+  const bridges = [...new Set([0, ...members.flatMap(each => each.bridges)])]
+  return [
+    ...bridges.flatMap(bridge => [
+      `link add bridge${bridge} address 02:00:00:00:00:02 type bridge`,
+      ...bringUp(`bridge${bridge}`, address, bridge === 0),
+      // A namespace inherits `ip_forward` from the machine, and would then route between the bridges.
+      ...(bridges.length > 1 ? [`rule add iif bridge${bridge} prohibit`] : [])
+    ]),
+    ...members.flatMap((member, i) => [
+      ...member.bridges.map(
+        bridge =>
+          `link add veth${i}-${bridge} up master bridge${bridge} type veth peer ${nameInterface(member, bridge)} netns ${member.pid}`
+      ),
+      ...(member.bridges[0] === 0 ? [] : [`route add ${member.address} dev bridge${member.bridges[0]}`])
+    ])
+  ]
+}
+
+/** Returns the commands for the namespace of one member. */
+export function toMemberCommands(member: RunningMember, all: readonly BridgeMember[]): string[] {
+  const { address, bridges } = member
+  const routes = all.flatMap(other => {
+    const common = bridges.find(each => other.bridges.includes(each))
+    if (common === undefined || common === bridges[0]) return []
+    return `route add ${other.address} dev ${nameInterface(member, common)}`
+  })
+  return [...bridges.flatMap((bridge, i) => bringUp(nameInterface(member, bridge), address, i === 0)), ...routes]
+}
+
+function bringUp(name: string, address: string, isFirst: boolean): string[] {
+  return [`address add ${address}/${isFirst ? 27 : 32} dev ${name}`, `link set ${name} up`]
+}
+
+function nameInterface({ bridges, hasPasta }: RunningMember, bridge: number): string {
+  return `eth${bridges.indexOf(bridge) + Number(hasPasta)}`
+}
