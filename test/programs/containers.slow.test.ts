@@ -4,7 +4,7 @@ import { readlinkSync, writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { quickly } from '../fixtures/releases.js'
-import { runs, sh } from './shell-image.js'
+import { runs, serve, sh } from './shell-image.js'
 import { at, authorOfStack, checked, options, patience, startStack, writeStack } from './stacks.js'
 
 test('each service has real users, process 1, a network, and the settings of its file', options, async () => {
@@ -54,6 +54,39 @@ test('each service has real users, process 1, a network, and the settings of its
   await expect.poll(() => author.succeed('log worker'), patience).toContain('new is a link or a file')
   await restart
 })
+
+test(
+  'a service and its check are hardened, it reaches only its networks, and the status names its unenforced limits',
+  options,
+  async () => {
+    const isHardened = 'grep -q "CapBnd:.0*20$$" /proc/self/status && ! touch /tmp/x'
+    const web = {
+      ...{ ports: ['80'], networks: ['default', 'back'], volumes: ['./data:/data'], healthcheck: { test: isHardened } },
+      ...{ read_only: true, cap_drop: ['ALL'], cap_add: ['KILL'], mem_limit: '64m', working_dir: '/new' }
+    }
+    const db = { ports: ['5432:80'], networks: { back: { aliases: ['store'] } }, cap_drop: ['ALL'] }
+    const author = await authorOfStack(
+      { web, db, proxy: { expose: [80] } },
+      {},
+      { networks: { back: { internal: true } } }
+    )
+    await author.succeed('network create --no-passphrase --program compose.yaml')
+    const peer = author.network.addPeer('first')
+    await serve(peer)
+    expect(await sh(peer, 'touch /data/x /x; grep CapEff /proc/1/status')).toMatch(
+      /^touch: \/x: Read-only file system\nCapEff:\t0+20$/
+    )
+    expect(await sh(peer, at('store', 'touch /x /srv/x && echo >> /srv/sample && echo written'))).toBe('written')
+    const routes = 'ip route | grep -c default; grep -c 172.29 /etc/resolv.conf'
+    expect(await sh(peer, `echo $(${routes}; ${at('store', routes)})`)).toBe('1 1 0 0')
+    const address = await sh(peer, `awk '$2 == "db" { print $1 }' /etc/hosts`)
+    const probe = `grep -cw db /etc/hosts; nc -w 1 ${address} 80 -e echo 2> /dev/null; echo $?`
+    expect(await sh(peer, `echo $(${probe}; ${at('proxy', probe)})`)).toBe('1 0 0 1')
+    await expect
+      .poll(async () => (await peer.status()).warnings?.join(), patience)
+      .toMatch(/NOT enforced, because .*: mem_limit \(web\)\./)
+  }
+)
 
 test(
   'a release waits for each grant, which lasts, and its rehearsal gets neither network nor device',

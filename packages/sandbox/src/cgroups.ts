@@ -1,93 +1,192 @@
-// Limits the memory and processor time of programs and migrations, using cgroups v2.
+// Limits the memory, the processor time and the tasks of commands, using cgroups v2. The file limits.ts shows the tree of cgroups.
 //
 // The peer changes only the cgroup that it was started in, and only if that cgroup contains no other process. That is the case in a systemd
-// unit with `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup:
+// unit with `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup.
 //
-//   instar.service/peer            the peer and its hosts, without limits
-//   instar.service/command-<id>    one migration, or all processes of one program, with the limits
+// Node cannot spawn a process directly into a cgroup, and a move can wait for the kernel for many milliseconds. So only a command with
+// limits waits for its move. Other commands move while they start, and callers do not wait longer.
 
+import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { errorCodeOf, messageOf } from '@instar/core'
-import { toCgroupFiles, type Controller, type ProgramLimits } from './limits.js'
+import { hasLimits, planCgroups, type CgroupRequest, type Controller, type ProgramLimits } from './limits.js'
 import { findProcess, readProc } from './process-table.js'
+import type { ServiceCommand } from './service-command.js'
 
+/** The cgroup of one command. */
+interface Placement {
+  /** All commands in one container have the same request. */
+  readonly request: CgroupRequest
+  readonly folder: string
+  readonly sinceMs: number
+  /** How many processes the kernel had killed here before the command began. */
+  readonly earlierKills: number
+}
+
+interface PlacedCommand extends Pick<ServiceCommand, 'reach'> {
+  readonly group: string
+  readonly isCheck: boolean
+  /** The id of the command in whose container this one starts. */
+  readonly insideId: string | undefined
+}
+
+const controllers: readonly Controller[] = ['pids', 'memory', 'cpu']
+/** Each further round catches the children that were forked during the last one. */
+const moveRoundsMax = 8
+/** Callers may be waiting for the checks of a container of this age. */
+const startingMs = 60_000
+
+/** The cgroups of one peer's commands. */
 export class Cgroups {
-  /** For each configured limit that could not be enforced, the reason why. */
+  /** For each controller whose limits cannot be enforced, the reason why. */
   readonly failures = new Map<Controller, string>()
   readonly #limits: ProgramLimits
-  readonly #enabled: Controller[] = []
+  readonly #usable: Controller[] = []
+  readonly #placed = new Map<string, Placement>()
+  #mount = ''
   #base = ''
 
-  /** Prepares the peer's cgroup. Changes nothing if no limit is set. Never throws: see `failures`. */
+  /** Prepares the peer's cgroup. Never throws: see `failures`. */
   constructor(limits: ProgramLimits) {
     this.#limits = limits
-    if (limits.memoryMiB !== undefined) this.#attempt('memory', () => this.#enable('memory'))
-    if (limits.cpus !== undefined) this.#attempt('cpu', () => this.#enable('cpu'))
+    this.#attempt(controllers, () => this.#prepare())
   }
 
-  /** Puts the processes of a command under the limits. Never throws: see `failures`. */
-  limit(id: string, members: () => readonly number[]): void {
-    const folder = this.#folderOf(id)
+  /**
+   * Creates the cgroup of a command that is about to start. Never throws: see `failures`.
+   *
+   * @returns the cgroup, if the command must enter it by itself. Otherwise call `moveInto` after the start
+   */
+  add(id: string, { group, reach, isCheck, insideId = '' }: PlacedCommand): ServiceCommand['cgroup'] {
+    if (this.#usable.length === 0) return undefined
+    const outer = this.#placed.get(insideId)
+    const request = outer?.request ?? {
+      ...{ group, leaf: randomBytes(4).toString('hex'), isRehearsal: reach?.isRehearsal === true },
+      ...{ ofProgram: this.#limits, ofContainer: reach?.container?.limits ?? {} }
+    }
+    const sinceMs = performance.now()
+    // The processes of a check end with it. They pile up only in a container, as zombies, and that takes time.
+    if (isCheck && !hasLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < startingMs) return undefined
+    return this.#attempt(controllers, () => {
+      const folder = this.#apply(request, this.#countCommands(request) + 1)
+      this.#placed.set(id, { request, folder, sinceMs, earlierKills: countEvents(folder, 'oom_kill') })
+      const entersItself = outer !== undefined || (reach?.container !== undefined && hasLimits(request))
+      return entersItself ? { folder, mount: this.#mount } : undefined
+    })
+  }
+
+  /** Moves the processes of a command into its cgroup. With limits, they are there when this call returns. Never rejects: see `failures`. */
+  async moveInto(id: string, pid: number, members: () => readonly number[]): Promise<void> {
+    const { request, folder = '' } = this.#placed.get(id) ?? {}
+    if (request === undefined) return
     const moved = new Set<number>()
-    for (const controller of this.#enabled)
-      this.#attempt(controller, () => {
-        mkdirSync(folder, { recursive: true })
-        this.#setLimit(folder, controller)
-        // Node cannot spawn a process directly into a cgroup, so move it there afterwards. Repeat to catch children forked in the meantime.
-        for (let round = 0; round < 3; round++)
-          for (const pid of members().filter(each => !moved.has(each))) {
-            move(pid, folder)
-            moved.add(pid)
-          }
-      })
-  }
-
-  /** Whether the kernel has killed the command for lack of memory. */
-  ranOutOfMemory(id: string): boolean {
-    const events = join(this.#folderOf(id), 'memory.events')
-    return (
-      this.#enabled.includes('memory') && existsSync(events) && /^oom_kill [1-9]/m.test(readFileSync(events, 'utf8'))
-    )
-  }
-
-  /** Removes the cgroups of all commands that have ended. */
-  removeEmpty(inUse: (id: string) => boolean): void {
-    if (this.#enabled.length === 0) return
-    for (const name of readdirSync(this.#base)) {
-      const [, id] = /^command-(\w+)$/.exec(name) ?? []
-      if (id !== undefined && !inUse(id)) rmdirSync(this.#folderOf(id))
-    }
-  }
-
-  #enable(controller: Controller): void {
-    const base = (this.#base = ownCgroup().replace(/\/peer$/, ''))
-    if (!wordsIn(join(base, 'cgroup.controllers')).includes(controller))
-      throw new Error(`the cgroup of the peer has no ${controller} controller of version 2`)
-    const pids = wordsIn(join(base, 'cgroup.procs')).map(Number)
-    if (!pids.every(isOfPeer)) throw new Error('the peer shares its cgroup with other processes')
-    mkdirSync(join(base, 'peer'), { recursive: true })
-    for (const pid of pids) move(pid, join(base, 'peer'))
-    writeFileSync(join(base, 'cgroup.subtree_control'), `+${controller}`)
-    this.#enabled.push(controller)
-  }
-
-  #setLimit(folder: string, controller: Controller): void {
-    const files = toCgroupFiles(this.#limits, existsSync(join(folder, 'memory.swap.max')))[controller]
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
-  }
-
-  #attempt(controller: Controller, work: () => void): void {
     try {
-      work()
+      for (let round = 0, left = [pid]; round < moveRoundsMax && left.length > 0; round++) {
+        for (const each of left) {
+          if (hasLimits(request)) move(each, folder)
+          else await writeFile(join(folder, 'cgroup.procs'), String(each)).catch(ignoreEnded)
+          moved.add(each)
+        }
+        left = members().filter(each => !moved.has(each))
+      }
     } catch (thrown) {
-      const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(thrown))
-      this.failures.set(controller, isDenied ? 'the peer may not change its cgroup' : messageOf(thrown))
+      // Without limits, the status has no limit to report, and the next start tries again.
+      if (hasLimits(request)) this.#fail(controllers, thrown)
     }
   }
 
-  #folderOf(id: string): string {
-    return join(this.#base, `command-${id}`)
+  /** Returns the memory limit in MiB, if the kernel has killed a process in the command's cgroup for lack of memory. */
+  findExceededMemoryMiB(id: string): number | undefined {
+    const placed = this.#placed.get(id)
+    if (placed === undefined || countEvents(placed.folder, 'oom_kill') === placed.earlierKills) return undefined
+    const { memoryBytes } = placed.request.ofContainer
+    const isOwn = memoryBytes !== undefined && countEvents(placed.folder, 'oom') > 0
+    return isOwn ? Math.round(memoryBytes / 2 ** 20) : this.#limits.memoryMiB
+  }
+
+  /** Forgets a command that has ended, and removes the cgroups that no command uses. */
+  remove(id: string): void {
+    const placed = this.#placed.get(id)
+    this.#placed.delete(id)
+    if (placed === undefined || !hasLimits(placed.request)) return
+    const commandCount = this.#countCommands(placed.request)
+    if (commandCount > 0) this.#apply(placed.request, commandCount)
+    else this.#removeUnused(dirname(dirname(placed.folder)))
+  }
+
+  #prepare(): void {
+    const [mount, path] = findOwnCgroup()
+    const base = join(mount, path).replace(/\/peer$/, '')
+    const offered = wordsIn(join(base, 'cgroup.controllers'))
+    const usable = controllers.filter(each => offered.includes(each))
+    if (usable.length === 0) throw new Error('the cgroup of the peer has no controllers of version 2')
+    for (const each of controllers)
+      if (!usable.includes(each))
+        this.failures.set(each, `the cgroup of the peer has no ${each} controller of version 2`)
+    const listProcesses = () => wordsIn(join(base, 'cgroup.procs')).map(Number)
+    if (!listProcesses().every(isOfPeer)) throw new Error('the peer shares its cgroup with other processes')
+    if (!existsSync(join(base, 'peer'))) mkdirSync(join(base, 'peer'))
+    for (let round = 0; round < moveRoundsMax; round++) for (const pid of listProcesses()) move(pid, join(base, 'peer'))
+    if (usable.includes('pids')) enable('pids', base)
+    this.#mount = mount
+    this.#base = base
+    this.#usable.push(...usable)
+  }
+
+  /** Creates the cgroups of a request, and sets their limits. Returns the innermost one. */
+  #apply(request: CgroupRequest, commandCount: number): string {
+    const loadCount = (file: string): number => Number(maybeLoad(join(this.#base, file)))
+    const tasks = { max: loadCount('pids.max') || Infinity, ofPeer: loadCount('peer/pids.current') }
+    const parents: string[] = []
+    let folder = this.#base
+    for (const { name, files } of planCgroups(request, tasks, commandCount)) {
+      parents.push(folder)
+      folder = join(folder, name)
+      if (!existsSync(folder)) mkdirSync(folder)
+      for (const [file, text] of Object.entries(files)) {
+        const [controller, path] = [this.#usable.find(each => file.startsWith(each)), join(folder, file)]
+        if (controller === undefined) continue
+        this.#attempt([controller], () => {
+          if (!existsSync(path)) for (const parent of parents) enable(controller, parent)
+          // A kernel may not account for swap.
+          if (file === 'memory.swap.max' && !existsSync(path)) return
+          // Each write to `cpu.max` would refill the quota.
+          if (maybeLoad(path).trim() !== text) writeFileSync(path, text)
+        })
+      }
+    }
+    return folder
+  }
+
+  #countCommands(request: CgroupRequest): number {
+    return [...this.#placed.values()].filter(each => each.request === request).length
+  }
+
+  #removeUnused(parent: string): void {
+    for (const entry of readdirSync(parent, { withFileTypes: true }).filter(each => each.isDirectory())) {
+      const folder = join(parent, entry.name)
+      this.#removeUnused(folder)
+      const isUsed = [...this.#placed.values()].some(each => each.folder.startsWith(folder))
+      // A cgroup whose last process is still ending stays until the next call.
+      if (!isUsed && maybeLoad(join(folder, 'cgroup.events')).includes('populated 0')) rmdirSync(folder)
+    }
+  }
+
+  #attempt<T>(affected: readonly Controller[], work: () => T): T | undefined {
+    try {
+      return work()
+    } catch (thrown) {
+      this.#fail(affected, thrown)
+      return undefined
+    }
+  }
+
+  #fail(affected: readonly Controller[], thrown: unknown): void {
+    const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(thrown))
+    for (const each of affected)
+      this.failures.set(each, isDenied ? 'the peer may not change its cgroup' : messageOf(thrown))
   }
 }
 
@@ -98,19 +197,36 @@ function isOfPeer(pid: number): boolean {
   return pid === process.pid || isLauncher || (pid > 1 && (parent === undefined || isOfPeer(parent)))
 }
 
-function ownCgroup(): string {
+function findOwnCgroup(): [mount: string, path: string] {
   const [, mount] = /^\S+ (\S+) cgroup2 /m.exec(readProc('self/mounts')) ?? []
   const [, path] = /^0::(.*)$/m.exec(readProc('self/cgroup')) ?? []
   if (mount === undefined || path === undefined) throw new Error('this machine has no cgroups of version 2')
-  return join(mount, path)
+  return [mount, path]
+}
+
+function enable(controller: Controller, parent: string): void {
+  writeFileSync(join(parent, 'cgroup.subtree_control'), `+${controller}`)
 }
 
 function move(pid: number, folder: string): void {
   try {
     writeFileSync(join(folder, 'cgroup.procs'), String(pid))
   } catch (thrown) {
-    if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
+    ignoreEnded(thrown)
   }
+}
+
+function ignoreEnded(thrown: unknown): void {
+  if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
+}
+
+function countEvents(folder: string, name: 'oom' | 'oom_kill'): number {
+  return Number(new RegExp(`^${name} (\\d+)`, 'm').exec(maybeLoad(join(folder, 'memory.events')))?.[1] ?? 0)
+}
+
+/** A cgroup has only the files of its enabled controllers. */
+function maybeLoad(file: string): string {
+  return existsSync(file) ? readFileSync(file, 'utf8') : ''
 }
 
 function wordsIn(file: string): string[] {

@@ -9,11 +9,12 @@ import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
 import { systemPath } from './executables.js'
-import type { ProgramLimits } from './limits.js'
+import type { Controller, ProgramLimits } from './limits.js'
 import type { NamespacesInit } from './holder-arguments.js'
 import { Namespaces } from './namespaces.js'
 import { findPrivileges, type Privileges } from './privileges.js'
-import { findProcess, hasProcessTable, findOpenInodes } from './process-table.js'
+import type { ProcessExit } from './process-exit.js'
+import { descendantsOf, findProcess, hasProcessTable, findOpenInodes } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
 import { lacksNamespaces } from './sandbox-arguments.js'
@@ -43,7 +44,7 @@ export interface LauncherInit {
   readonly whyNoSandbox?: string | undefined
 }
 
-export interface Command extends Omit<ServiceCommand, 'stdio'> {
+export interface Command extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. The caller of an `exec` uses its streams. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check' | 'exec'
@@ -77,10 +78,7 @@ export class Launcher {
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
-  readonly #running = new Map<
-    string,
-    { readonly command: RunningCommand; readonly group: string; readonly tree: ProcessTree }
-  >()
+  readonly #running = new Map<string, { readonly command: RunningCommand; readonly tree: ProcessTree }>()
   readonly #prepared = new Set<Prepared>()
   #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
 
@@ -108,8 +106,9 @@ export class Launcher {
       this.#record.add(id)
       const env = { ...command.env, [idVariable]: id }
       const input = command.source === 'exec' ? 'pipe' : 'ignore'
-      const started = startService({ ...command, argv, env, stdio: [input, 'pipe', 'pipe'] }, this.sandbox)
-      return this.#follow(id, started, command)
+      const cgroup = this.#addCgroup(id, command)
+      const started = startService({ ...command, argv, env, cgroup, stdio: [input, 'pipe', 'pipe'] }, this.sandbox)
+      return this.#follow(id, started, command, cgroup !== undefined)
     } catch (cause) {
       this.#cleanUp(id)
       throw notStarted(command, cause)
@@ -200,6 +199,11 @@ export class Launcher {
     }
   }
 
+  /** Says why the kernel does not enforce the limits of a controller. Undefined if it does. */
+  whyUnenforced(controller: Controller): string | undefined {
+    return this.#machine.cgroups.failures.get(controller)
+  }
+
   /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
   get #machine(): Privileges & { readonly cgroups: Cgroups } {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
@@ -232,6 +236,7 @@ export class Launcher {
     if (prepared === undefined) return undefined
     this.#prepared.delete(prepared)
     // The command begins within its limits, and with its record.
+    this.#addCgroup(prepared.id, command)
     const running = this.#follow(prepared.id, prepared.process, command)
     try {
       prepared.begin()
@@ -244,13 +249,20 @@ export class Launcher {
     }
   }
 
-  #follow(id: string, started: ServiceProcess, command: Command): RunningCommand {
-    const { version, source, process, group = id, redact, stopMs, afterwards } = command
+  #addCgroup(id: string, { group = id, reach = {}, source, inside }: Command): ServiceCommand['cgroup'] {
+    const [insideId] = [...this.#running].find(([, each]) => each.command === inside) ?? []
+    return this.#machine.cgroups.add(id, { group, reach, isCheck: source === 'check', insideId })
+  }
+
+  #follow(id: string, started: ServiceProcess, command: Command, entersCgroup = false): RunningCommand {
+    const { version, source, process, redact, stopMs, afterwards } = command
     const { cgroups } = this.#machine
     const { pid = 0 } = started.child
     const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
     const tree = new ProcessTree(root, 'child')
-    cgroups.limit(group, () => tree.members())
+    // In a sandbox, even an orphan stays below bubblewrap. That saves a scan of all processes.
+    const members = () => (this.sandbox === undefined ? tree.members() : descendantsOf(pid))
+    if (!entersCgroup) void cgroups.moveInto(id, pid, members)
     this.#tolerate('record the process id', () => this.#record.started({ ...root, stopMs }))
     const log = this.#log.child(
       { version, source, ...defined({ process }) },
@@ -260,21 +272,23 @@ export class Launcher {
     // No other part may read or close these streams.
     if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
-    const onGone = (): string | undefined => {
-      const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(group)) === true
+    const onGone = ({ signal }: ProcessExit): string | undefined => {
+      const limitMiB = this.#tolerate('read the cgroup', () => cgroups.findExceededMemoryMiB(id))
       this.#cleanUp(id)
-      return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
+      // A container can survive the kill of one process, and end for another reason later.
+      return limitMiB !== undefined && signal === 'SIGKILL'
+        ? `it ran out of memory (the limit is ${limitMiB} MiB)`
+        : undefined
     }
     const running = new RunningCommand({ started, pid, tree, output, streams, onGone, afterwards, log })
-    this.#running.set(id, { command: running, group, tree })
+    this.#running.set(id, { command: running, tree })
     return running
   }
 
   #cleanUp(id: string): void {
     this.#running.delete(id)
     this.#tolerate('remove the record', () => this.#record.remove(id))
-    const isInUse = (group: string): boolean => [...this.#running.values()].some(each => each.group === group)
-    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(isInUse))
+    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.remove(id))
   }
 
   /** Runs a bookkeeping step. Errors are only logged, because the process has already started and the peer must keep supervising it. */

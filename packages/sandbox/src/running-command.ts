@@ -16,7 +16,7 @@ interface RunningCommandInit {
   readonly streams: RunningCommand['streams']
   readonly log: Logger
   /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
-  readonly onGone: () => string | undefined
+  readonly onGone: (exit: ProcessExit) => string | undefined
   /** Runs after that, and delays `exited`. */
   readonly afterwards?: (() => Promise<void>) | undefined
 }
@@ -182,6 +182,6 @@ export class RunningCommand {
       lastLines: output.lastLines(),
       uptimeMs
     }
-    return { ...exit, ...defined({ reported: onGone(), hint: started.hintFor(exit.lastLines.join('\n')) }) }
+    return { ...exit, ...defined({ reported: onGone(exit), hint: started.hintFor(exit.lastLines.join('\n')) }) }
   }
 }

@@ -47,12 +47,13 @@ export function toSandbox(peer: DataPaths, named: NamedPaths, machine: Machine):
  * @throws if a path is missing, or a variable contains a null character
  */
 export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Machine, isBlocked: boolean) {
-  const { env, reach = {} } = command
+  const { env } = command
+  const reach = showCgroups(command)
   const { namespaces, container } = reach
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
   const mounted: string[] = []
   const view = toView(sandbox, reach, machine)
-  const inner = enterImage(command, sandbox, machine, view, statusAt + 1)
+  const inner = enterImage({ ...command, reach }, sandbox, machine, view, statusAt + 1)
   const overlaid: string[] = []
   const overlay = (folder: string): string => {
     invariant(namespaces !== undefined, 'a rehearsal reads live folders only in namespaces')
@@ -70,7 +71,7 @@ export function toLaunch(command: ServiceCommand, sandbox: Sandbox, machine: Mac
     ...toOverlayPrefix(namespaces.pathOfStage(), overlaid)
   ]
   // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
-  const bubblewrap = [...(enter ?? []), ...sandbox.bubblewrap]
+  const bubblewrap = [...enterCgroup(command), ...(enter ?? []), ...sandbox.bubblewrap]
   const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inTerminal(inner.words, command.terminal)]
   const path = overlaid.length > 0 && { PATH: systemPath() }
   const outer = { argv: words, cwd: '/', env: { ...path, [idVariable]: env[idVariable] } }
@@ -96,9 +97,24 @@ export function toExecLaunch(command: ServiceCommand, machine: Machine) {
   // Such a command can open /dev/stdin and /dev/stdout only if they are pipes. Node would use sockets.
   const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
   const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
-  const argv = [...input, ...enter, '--', ...inTerminal(exec, command.terminal)]
+  const argv = [...input, ...enterCgroup(command), ...enter, '--', ...inTerminal(exec, command.terminal)]
   const outer = { argv, cwd: '/', env: { PATH: systemPath(), [idVariable]: env[idVariable] } }
   return { outer, processText: JSON.stringify(toProcess(command, image, container)), needsPipes, namespaces }
+}
+
+/** Returns the words that move a command into its cgroup before it forks. */
+function enterCgroup({ cgroup }: ServiceCommand): string[] {
+  return cgroup === undefined ? [] : ['/bin/sh', '-c', 'echo 0 > "$0" && exec "$@"', `${cgroup.folder}/cgroup.procs`]
+}
+
+/** Lets a container read its limits, because runtimes such as Java and Node choose the size of their heap from them. */
+function showCgroups({ cgroup, reach = {} }: ServiceCommand): Reach {
+  const { read = [], image, container } = reach
+  // With SYS_ADMIN, the container could make the mount writable, and change the cgroup of the peer.
+  if (!cgroup || !image || !container?.limits || container.capabilities?.includes('SYS_ADMIN')) return reach
+  const path = '/instar/cgroup'
+  const mounts = [...image.mounts, { from: path, to: '/sys/fs/cgroup' }]
+  return { ...reach, read: [...read, { from: cgroup.mount, to: path }], image: { ...image, mounts } }
 }
 
 /** Returns the words that run in the sandbox, its further options, and the contents of the pipes with the numbers from `at` on. */

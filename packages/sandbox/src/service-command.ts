@@ -37,6 +37,8 @@ export interface ServiceCommand {
   readonly terminal?: TerminalSize | undefined
   /** The running container in which the command starts, as with `docker exec`. */
   readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
+  /** The cgroup that the command of a container enters before it starts, and the mount point of all cgroups. */
+  readonly cgroup?: { readonly folder: string; readonly mount: string } | undefined
   /** How long the command may take to save its data after a crash of the peer. */
   readonly stopMs?: number | undefined
 }

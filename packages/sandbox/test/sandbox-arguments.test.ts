@@ -200,6 +200,7 @@ describe('an image with one user', () => {
 })
 
 const crun = '/bin/crun --root /instar/runtime/state --cgroup-manager=disabled'
+const cgroup = { folder: '/cgroups/web', mount: '/cgroups' }
 
 describe('a container', () => {
   const start = (reach: Reach) => launch({ reach: { namespaces, image, container, ...reach } })
@@ -247,6 +248,15 @@ describe('a container', () => {
     )
   })
 
+  it('enters its cgroup first, and can read its limits unless it could also change them', () => {
+    const startWith = (...capabilities: string[]) =>
+      launch({ cgroup, reach: { namespaces, image, container: { ...container, capabilities, limits: { pids: 9 } } } })
+    const { words, inputs } = startWith()
+    expect(words).toContain(' /cgroups/web/cgroup.procs enter-all ')
+    expect(String(inputs[0])).toContain('"destination":"/sys/fs/cgroup","options":["rbind","ro"]')
+    expect(String(startWith('SYS_ADMIN').inputs[0])).not.toContain('cgroup')
+  })
+
   it("needs no rule for pasta in the machine's network", () => {
     const { words, inputs } = start({ container: { ...container, network: 'machine' } })
     expect(words).toMatch(/^enter-mounts /)
@@ -269,6 +279,10 @@ describe('a further command', () => {
     })
     expect(processText).toContain('"KEY=secret"')
     expect(needsPipes).toBe(false)
+  })
+
+  it("enters the container's cgroup first", () => {
+    expect(exec({ cgroup }).outer.argv.slice(3, 5)).toEqual(['/cgroups/web/cgroup.procs', 'enter-all'])
   })
 
   it('reads its input from a real pipe', () => {

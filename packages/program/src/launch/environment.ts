@@ -30,7 +30,7 @@ export interface ProgramOutput {
 interface PeerParts {
   readonly launcher: Pick<
     Launcher,
-    'start' | 'prepare' | 'discardPrepared' | 'openFiles' | 'sandbox' | 'openNamespaces'
+    'start' | 'prepare' | 'discardPrepared' | 'openFiles' | 'sandbox' | 'openNamespaces' | 'whyUnenforced'
   >
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>

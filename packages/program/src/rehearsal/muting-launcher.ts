@@ -23,6 +23,7 @@ export function createMutingLauncher(launcher: Launcher): MutingLauncher {
     sandbox: launcher.sandbox,
     prepare: command => launcher.prepare(command),
     discardPrepared: () => launcher.discardPrepared(),
+    whyUnenforced: controller => launcher.whyUnenforced(controller),
     openFiles: () => launcher.openFiles(),
     openNamespaces: init => launcher.openNamespaces(init),
     async start(command) {

@@ -85,6 +85,7 @@ function isolateLauncher(launcher: Environment['launcher']): Environment['launch
     sandbox: launcher.sandbox,
     start: command => launcher.start(isolateCommand(command)),
     openNamespaces: init => launcher.openNamespaces({ ...init, ports: undefined, isVolatile: true }),
+    whyUnenforced: controller => launcher.whyUnenforced(controller),
     openFiles: () => launcher.openFiles(),
     // The prepared sandboxes belong to the live program.
     prepare: () => Promise.resolve(),

@@ -3,6 +3,7 @@ import type { StateMeta } from '@instar/core'
 import type { Logger } from 'pino'
 import { findOwnerWarnings } from '../files/foreign-owners.js'
 import type { ProgramJob } from '../launch/environment.js'
+import { describeUnenforcedLimits } from '../launch/limit-warnings.js'
 import { exposureWarnings } from '../network/ports.js'
 import type { ProgramGate } from '../network/program-gate.js'
 import { deleteLeftOvers } from './old-states.js'
@@ -59,6 +60,7 @@ export class BackgroundCleanup {
 
   async #findWarnings(job: ProgramJob): Promise<void> {
     const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
+    found.push(...describeUnenforcedLimits(job.program, job.launcher))
     for (const warning of found) if (!this.#warnings.includes(warning)) this.#log.warn(warning)
     this.#warnings = found
   }

@@ -8,7 +8,7 @@ import { rootPath, type ImageRoot } from './image-root.js'
 /** A container as this peer runs it. Its operator has granted the capabilities and the devices. */
 export interface ContainerSettings extends Pick<
   Container,
-  'hostname' | 'groups' | 'tmpfs' | 'capabilities' | 'devices'
+  'hostname' | 'groups' | 'tmpfs' | 'capabilities' | 'droppedCapabilities' | 'devices' | 'readOnly' | 'limits'
 > {
   /** The text of further files, by their paths. They stay in memory. */
   readonly files: Readonly<Record<string, string>>
@@ -49,7 +49,7 @@ export function toRuntimeFiles(
   container: ContainerSettings,
   hasPasta: boolean
 ): Array<readonly [name: string, text: string]> {
-  const { hostname, tmpfs, devices, files } = container
+  const { hostname, tmpfs, devices, files, readOnly } = container
   const bind = (source: string, to: string, isReadOnly = false) => ({
     ...mount('bind', to, ['rbind', isReadOnly ? 'ro' : 'rw']),
     source
@@ -58,12 +58,12 @@ export function toRuntimeFiles(
     ...Object.entries({ '/dev/shm': ['size=64m'], ...tmpfs }).map(([to, more]) =>
       mount('tmpfs', to, [...closed, 'mode=1777', ...more])
     ),
-    ...Object.keys(files).map((to, i) => bind(`${runtimeFolder}/${i}`, to)),
+    ...Object.keys(files).map((to, i) => bind(`${runtimeFolder}/${i}`, to, readOnly)),
     ...Object.entries(devices ?? {}).map(([to, from]) => bind(from, to)),
     ...image.mounts.map(({ from, to, isReadOnly }) => bind(from, to, isReadOnly))
   ]
   const spec = {
-    ...{ ociVersion: '1.0.2', root: { path: rootPath }, hostname },
+    ...{ ociVersion: '1.0.2', root: { path: rootPath, readonly: readOnly }, hostname },
     process: toProcess(command, image, container),
     // Outer folders come first.
     mounts: [...systemMounts, ...own.sort((a, b) => a.destination.length - b.destination.length)],
@@ -83,9 +83,10 @@ export function toRuntimeFiles(
 export function toProcess(
   { argv, cwd = '/', env, terminal }: ContainerCommand,
   { uid, gid }: ImageRoot,
-  { hostname, groups, capabilities = [], devices }: ContainerSettings
+  { hostname, groups, capabilities = [], droppedCapabilities = [], devices }: ContainerSettings
 ): object {
-  const bounding = [...defaultCapabilities, ...capabilities].map(name => `CAP_${name}`)
+  const kept = defaultCapabilities.filter(name => !droppedCapabilities.includes(name))
+  const bounding = [...kept, ...capabilities].map(name => `CAP_${name}`)
   return {
     ...{ args: argv, cwd, terminal: terminal !== undefined, noNewPrivileges: true },
     consoleSize: terminal && { width: terminal.columns, height: terminal.rows },

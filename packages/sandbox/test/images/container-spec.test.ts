@@ -28,6 +28,15 @@ describe('a container', () => {
     })
   })
 
+  it('can write only to its mounts if it is read-only', () => {
+    const { spec, fstab } = build({ readOnly: true, files: { '/etc/hosts': '' } }, [{ from: '/a', to: '/data' }])
+    expect(spec).toHaveProperty('root.readonly', true)
+    expect(fstab.filter(line => line.includes(' bind '))).toEqual([
+      '/a /data bind rbind,rw',
+      '/instar/runtime/0 /etc/hosts bind rbind,ro'
+    ])
+  })
+
   it("can neither read the kernel's secrets nor change its settings", () => {
     expect(build().spec).toMatchObject({
       linux: {
@@ -111,6 +120,13 @@ describe('a process in a container', () => {
     const all = [...usual, 'CAP_NET_RAW']
     const process = toProcess(command, image, { files: {}, capabilities: ['NET_RAW'] })
     expect(process).toHaveProperty('capabilities', { bounding: all, permitted: all, effective: all })
+  })
+
+  it('lacks the dropped capabilities', () => {
+    const droppedCapabilities = defaultCapabilities.filter(name => name !== 'KILL')
+    const left = ['CAP_KILL', 'CAP_NET_RAW']
+    const process = toProcess(command, image, { files: {}, capabilities: ['NET_RAW'], droppedCapabilities })
+    expect(process).toHaveProperty('capabilities', { bounding: left, permitted: left, effective: left })
   })
 
   it('gets its folder, its terminal and the variables that are set', () => {
