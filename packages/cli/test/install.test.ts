@@ -77,6 +77,12 @@ test('systemd-analyze finds no fault in the unit, and rates it 4.5 or better', n
   expect(Number(exposure)).toBeLessThanOrEqual(4.5)
 })
 
+test('the unit delegates its cgroup, and lets crun enter a running container', async () => {
+  const { unit } = await planOf('join', '--data', '/var/lib/instar-of-a-test')
+  expect(unit).toContain('Delegate=yes')
+  expect(unit).not.toContain('RestrictNamespaces')
+})
+
 test('the journal gets the output of the service and the warnings of the log', () => {
   const lines: unknown[] = []
   const io = { out: (text: unknown) => lines.push(['out', text]), err: (text: unknown) => lines.push(['err', text]) }

@@ -22,7 +22,8 @@ interface UnitInit {
 
 /**
  * These restrictions leave the sandbox working. Bubblewrap could not mount /proc with ProtectKernelTunables, ProtectKernelLogs,
- * ProtectHostname or ProcSubset. RestrictSUIDSGID and UMask would change the modes of the service's files.
+ * ProtectHostname or ProcSubset. RestrictSUIDSGID and UMask would change the modes of the service's files. Any RestrictNamespaces forbids
+ * the form of `setns` with which crun starts a health check or `instar exec` in a container.
  */
 const restrictions = [
   'NoNewPrivileges=yes',
@@ -37,7 +38,6 @@ const restrictions = [
   'ProtectClock=yes',
   'ProtectKernelModules=yes',
   'RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK',
-  'RestrictNamespaces=~cgroup',
   'RestrictRealtime=yes',
   'SystemCallFilter=~@clock @cpu-emulation @module @obsolete @raw-io @reboot @swap',
   'SystemCallErrorNumber=EPERM',
