@@ -21,8 +21,8 @@ interface Placement {
   readonly request: CgroupRequest
   readonly folder: string
   readonly sinceMs: number
-  /** How many processes the kernel had killed here before the command began. */
-  readonly earlierKills: number
+  /** The counts before the command began. */
+  readonly earlier: ReturnType<typeof countMemoryEvents>
 }
 
 interface PlacedCommand extends Pick<ServiceCommand, 'reach'> {
@@ -71,7 +71,7 @@ export class Cgroups {
     if (isCheck && !hasLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < startingMs) return undefined
     return this.#attempt(controllers, () => {
       const folder = this.#apply(request, this.#countCommands(request) + 1)
-      this.#placed.set(id, { request, folder, sinceMs, earlierKills: countEvents(folder, 'oom_kill') })
+      this.#placed.set(id, { request, folder, sinceMs, earlier: countMemoryEvents(folder) })
       const entersItself = outer !== undefined || (reach?.container !== undefined && hasLimits(request))
       return entersItself ? { folder, mount: this.#mount } : undefined
     })
@@ -100,9 +100,11 @@ export class Cgroups {
   /** Returns the memory limit in MiB, if the kernel has killed a process in the command's cgroup for lack of memory. */
   findExceededMemoryMiB(id: string): number | undefined {
     const placed = this.#placed.get(id)
-    if (placed === undefined || countEvents(placed.folder, 'oom_kill') === placed.earlierKills) return undefined
+    if (placed === undefined) return undefined
+    const { kills, shortagesOfGroup } = countMemoryEvents(placed.folder)
+    if (kills === placed.earlier.kills) return undefined
     const { memoryBytes } = placed.request.ofContainer
-    const isOwn = memoryBytes !== undefined && countEvents(placed.folder, 'oom') > 0
+    const isOwn = memoryBytes !== undefined && shortagesOfGroup === placed.earlier.shortagesOfGroup
     return isOwn ? Math.round(memoryBytes / 2 ** 20) : this.#limits.memoryMiB
   }
 
@@ -220,8 +222,13 @@ function ignoreEnded(thrown: unknown): void {
   if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
 }
 
-function countEvents(folder: string, name: 'oom' | 'oom_kill'): number {
-  return Number(new RegExp(`^${name} (\\d+)`, 'm').exec(maybeLoad(join(folder, 'memory.events')))?.[1] ?? 0)
+/** Counts the killed processes of a command's cgroup, and how often its group has exceeded the operator's limit. */
+function countMemoryEvents(folder: string) {
+  const count = (file: string, line: RegExp): number => Number(line.exec(maybeLoad(join(folder, file)))?.[1] ?? 0)
+  return {
+    kills: count('memory.events', /^oom_kill (\d+)/m),
+    shortagesOfGroup: count('../memory.events.local', /^oom (\d+)/m)
+  }
 }
 
 /** A cgroup has only the files of its enabled controllers. */
