@@ -1,9 +1,9 @@
 // What users of `docker compose` do every day: exec, logs, restart, and settings of their own.
 
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { quickly } from '../fixtures/releases.js'
 import { runs, serve, sh } from './shell-image.js'
@@ -120,6 +120,9 @@ test(
     await author.succeedAsOrdinaryUser('service mount remove /out --process web')
     mkdirSync(author.path('a disk/peer'), { recursive: true })
     execFileSync('mount', ['--bind', peer.dataDirectory, author.path('a disk/peer')])
+    // Like a backup tool in a container, this process keeps that mount. It must not block the restore.
+    const holder = spawn('unshare', ['--mount', 'cat'])
+    onTestFinished(() => void holder.kill())
     symlinkSync('a disk', author.path('disk'))
     await expect(author.succeedAsOrdinaryUser(`service mount add ${author.path('disk')} /x`))
       .rejects.toThrow(/overlaps with .*a disk\/peer/)

@@ -80,13 +80,15 @@ export async function claim(root: string, stateDirectory: string): Promise<void>
   await writeClaim(root, stateDirectory, 0)
 }
 
-/**
- * Refuses a folder that a container has mounted (R27), or in which a process has a file open. Processes that have ended, or that this user
- * cannot see, are skipped.
- */
+/** Refuses a folder that a container has mounted (R27), or in which a process has a file open. */
 export async function assertUnused(root: string, containers: 'all' | 'writers' = 'all'): Promise<void> {
   const use = findContainerUse(root, containers)
   if (use !== undefined) throw new Error(use)
+  await assertNoOpenFiles(root)
+}
+
+/** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */
+export async function assertNoOpenFiles(root: string): Promise<void> {
   const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
   for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
     const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))

@@ -12,7 +12,7 @@ import { occupy } from './data-folder.js'
 import { directoryOf, findOccupant, isOfService, listReservedNames, partsFolder } from './directories.js'
 import { findClaim } from './stamp.js'
 import { markDirectory } from '@instar/simulator-runtime/host'
-import { assertUnused, claim } from './adopted.js'
+import { assertNoOpenFiles, assertUnused, claim } from './adopted.js'
 import { bind, dataFolderOf, findBinding, storeOf } from './binding.js'
 
 /** The data folder or a folder volume at the time of a backup, and the state that was in it. */
@@ -63,7 +63,8 @@ export async function beginStateBackup(
 /** Checks that no process uses a state, and that a restore would not mix files in an adopted folder. @throws InstarError BadInput */
 export async function assertReplaceable(directory: string, folder: BackedUpFolder | undefined): Promise<void> {
   try {
-    await assertUnused(resolve(directory), 'writers')
+    // A backup tool or a file manager may have mounted the peer's own folders, and must not block their restore.
+    await assertNoOpenFiles(resolve(directory))
     if (folder?.isAdopted !== true) return
     await assertUnused(folder.path, 'writers')
     const isEmpty = !noLinks.list(folder.path).some(isOfService)
