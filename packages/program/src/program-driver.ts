@@ -1,8 +1,4 @@
-// The driver of programs. It runs the program in its own processes, and needs a host only for code in a module:
-//
-// - Translators run in a host for as long as the plan has any.
-// - If a program has routes but no translators, a host reads the routes once, and ends.
-// - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
+// The driver of programs. It runs the program in its own processes, and needs a host only for the code in a module (program-module.ts).
 //
 // The driver does one thing at a time. It reports the exit of a process only between two switches. The other processes of the
 // program keep running, and the core's next switch to the same plan starts only the missing one.
@@ -17,7 +13,6 @@ import {
   messageOf,
   processesOf,
   readyProbeMethod,
-  routelessBundleId,
   unlessAborted,
   type CodeFacts,
   type HostPlan,
@@ -40,15 +35,15 @@ import {
   type SwitchResult
 } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { configOfProgram, Configs, type FacadeDescription } from '@instar/simulator-runtime/host'
+import { configOfProgram, Configs } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
 import { assertMountsFit } from './launch/own-settings.js'
 import { askReady } from './processes/ask-checks.js'
-import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
+import { databasesOf, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
+import { ProgramModule, type ModuleHost } from './program-module.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
-import type { Visit } from './rehearsal/replay-target.js'
 import type { SampledRead } from './replay/answer.js'
 import { decideBackup } from './supervisor/queries.js'
 import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
@@ -58,15 +53,6 @@ import * as oldStates from './switch/old-states.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
 import { switchProgram } from './switch/switch-program.js'
 import { assertSwitchable, jobOf, type ProgramSwitch } from './switch/switch-steps.js'
-
-/** Runs the code in a program's module. The driver of classes can do that. It reports the exits of its host itself. */
-interface ModuleHost extends Driver {
-  /** Holds new calls, lets the running ones end, and waits until no process is left. */
-  close(): Promise<void>
-  /** Makes calls wait if no process serves them. */
-  hold(): void
-  readonly visit: Visit
-}
 
 export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
   readonly runner: ProgramRunner
@@ -100,8 +86,7 @@ export class ProgramDriver implements Driver {
   readonly #init: ProgramDriverInit
   readonly #inTurn = pLimit(1)
   readonly #stopping = new AbortController()
-  /** The routes of each module's bundle that a host has read. */
-  readonly #routes = new Map<string, FacadeDescription['methods']>()
+  readonly #module: ProgramModule
   readonly #execs: Execs
   readonly #cleanup: BackgroundCleanup
   /** The last plan for the version of the data, even if its program has never started. */
@@ -122,6 +107,7 @@ export class ProgramDriver implements Driver {
   constructor(init: ProgramDriverInit) {
     this.#init = init
     this.#cleanup = new BackgroundCleanup(init.runner.gate, init.log)
+    this.#module = new ProgramModule(init.host)
     this.#execs = new Execs(init.runner)
     init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
     init.runner.onLeft = () =>
@@ -207,8 +193,7 @@ export class ProgramDriver implements Driver {
   async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<CodeFacts> {
     for (const plan of plans) {
       new Configs(this.#init.config()).assertFits(configOfProgram(plan))
-      if (hasTranslators(plan)) await this.#init.host.visit(plan, signal, () => undefined)
-      else await this.#readRoutes(plan, signal)
+      await this.#module.rehearse(plan, signal)
     }
     return {}
   }
@@ -400,7 +385,7 @@ export class ProgramDriver implements Driver {
     if (whileClosed === undefined && (await reconcile()) && last !== undefined) {
       // The host of translators changes the record itself.
       if (hasTranslators(plan)) return this.#release(plan, last.meta, { signal, onStage: clock.reached })
-      await this.#readRoutes(plan, signal)
+      await this.#module.loadRoutes(plan, signal)
       await host.close()
       return this.#release(plan, await closing(await StateRecord.open(init), record => record.settle()))
     }
@@ -428,7 +413,7 @@ export class ProgramDriver implements Driver {
   async #replace(init: ProgramSwitch): Promise<StateMeta> {
     const [{ host }, last] = [this.#init, this.#last]
     const { plan, clock, signal, whileClosed } = init
-    if (!hasTranslators(plan)) await this.#readRoutes(plan, signal)
+    await this.#module.loadRoutes(plan, signal)
     if (!this.serving) clock.hold()
     clock.reached('spawned')
     if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#cleanup.cancel()
@@ -450,35 +435,15 @@ export class ProgramDriver implements Driver {
 
   /** Starts the translators of a plan whose program runs, and lets the callers through. Returns the newest record. */
   async #release(plan: HostPlan, recorded: StateMeta, options?: SwitchOptions): Promise<StateMeta> {
-    const { runner, host } = this.#init
+    const { runner } = this.#init
     const program = runner.started
     invariant(program !== undefined, 'a switch starts the program before it releases calls')
-    if (hasTranslators(plan)) await this.#switchHost(plan, program, options)
-    const { meta, facades } = (hasTranslators(plan) ? host.lastServed() : undefined) ?? {
-      meta: recorded,
-      facades: [this.#facadeOf(plan)]
-    }
+    const { meta, facades } = await this.#module.serve(plan, program, recorded, options)
     this.#last = { plan, meta, facades, program }
     this.#isUp = true
     runner.release(plan)
     this.#cleanup.begin(this.#last.program.job, this.#last.meta)
     return meta
-  }
-
-  async #switchHost(plan: HostPlan, program: RunningProgram, options?: SwitchOptions): Promise<void> {
-    const switched = await this.#init.host.switchTo(withPort(plan, program), options)
-    if (!switched.ok) throw switched.error
-  }
-
-  /** Reads the routes of a program without translators. Only the author's own module needs a host for that. */
-  async #readRoutes(plan: HostPlan, signal: AbortSignal): Promise<void> {
-    const { bundle } = plan.object
-    if (bundle === routelessBundleId || this.#routes.has(bundle)) return
-    this.#routes.set(bundle, await this.#init.host.visit(plan, signal, ({ facades }) => facades[0]?.methods ?? []))
-  }
-
-  #facadeOf({ className, object: { bundle, revision } }: HostPlan): FacadeDescription {
-    return { revision, role: 'object', className, implementation: '', methods: this.#routes.get(bundle) ?? [] }
   }
 
   /** Starts a host for the calls of a program without translators. Never rejects. */
@@ -488,7 +453,7 @@ export class ProgramDriver implements Driver {
       this.#isUp && last !== undefined && !hasTranslators(last.plan)
     if (this.#switches > 0 || isUnhosted(this.#last)) host.hold()
     return (this.#hostStart ??= this.#inTurn(async () => {
-      if (isUnhosted(this.#last) && !host.serving) await this.#switchHost(this.#last.plan, this.#last.program)
+      if (isUnhosted(this.#last) && !host.serving) await this.#module.startHost(this.#last.plan, this.#last.program)
     })
       .catch((err: unknown) => log.warn({ err }, 'no host could be started for a call'))
       .finally(() => (this.#hostStart = undefined)))

@@ -8,7 +8,7 @@ import { syncTree } from '../files/directories.js'
 import type { Environment, ProgramJob, ProgramOutput } from './environment.js'
 
 /** Returns the name of a job's process for messages. The only process of a program needs none. */
-export function nameOf({ program, process }: ProgramJob): string | undefined {
+export function findProcessLabel({ program, process }: ProgramJob): string | undefined {
   return program.processes === undefined ? undefined : process.name
 }
 
@@ -17,8 +17,8 @@ export function listDependencies({ program, process }: ProgramJob): string[] {
   return withDependencies([process], processesOf(program)).flatMap(({ name }) => (name === process.name ? [] : name))
 }
 
-/** Lists the state directory, and the directories of all volumes. */
-export function directoriesOf({ stateDirectory, volumes }: Environment): string[] {
+/** Lists the directories of a state's parts: the state directory, and those of all volumes. */
+export function listPartDirectories({ stateDirectory, volumes }: Environment): string[] {
   return [stateDirectory, ...(volumes?.directories() ?? [])]
 }
 
@@ -58,7 +58,7 @@ export async function enterVolumes(job: ProgramJob, space: string): Promise<void
 
 /** Keeps the last lines of a failed command for `instar why`. They can contain private data, so they are never announced. */
 export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
-  const named = defined({ process: source === 'program' ? nameOf(job) : undefined })
+  const named = defined({ process: source === 'program' ? findProcessLabel(job) : undefined })
   job.onFailed?.({ version: job.version, source, ...named, rehearsal: false, lines: [...lastLines] })
 }
 

@@ -13,7 +13,7 @@ import {
 } from '../network/program-network.js'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
 import type { ProgramJob } from './environment.js'
-import { nameOf } from './job.js'
+import { findProcessLabel } from './job.js'
 import { machineZone, ownVariablesOf } from './own-settings.js'
 import { assertMountsUsable, viewOfProgram } from './program-view.js'
 
@@ -110,7 +110,7 @@ async function describeLaunch(
     inside,
     afterwards,
     group,
-    process: source === 'program' ? nameOf(job) : undefined,
+    process: source === 'program' ? findProcessLabel(job) : undefined,
     env: { ...defined(implied), ...env, ...own },
     cwd,
     version,

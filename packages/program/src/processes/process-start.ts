@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { defined, InstarError, mayBeWorker, raiseWords, readyMsDefault } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
-import { mentionsFullDisk, nameOf } from '../launch/job.js'
+import { mentionsFullDisk, findProcessLabel } from '../launch/job.js'
 import type { ProcessSpec } from '../supervisor/process-specs.js'
 import { subjectOf } from './program-watchdog.js'
 import { findClosedEndpoints, isUnavailable, untilReady, type ReadyCheck, type Unready } from './readiness.js'
@@ -87,7 +87,7 @@ async function poll(isMet: () => Promise<boolean>, signal: AbortSignal, timeoutM
 
 /** Names the process of a job in a message. */
 export function subjectOfJob(job: ProgramJob): string {
-  return subjectOf({ version: job.version, process: nameOf(job) })
+  return subjectOf({ version: job.version, process: findProcessLabel(job) })
 }
 
 /** Describes a process that did not become ready. @param late the last result of its check, if it has used up its time */
@@ -106,7 +106,7 @@ export function toStartError(job: ProgramJob, exit: ProcessExit, late?: Unready)
           { timeoutMs: readyMs, reason: 'programLate' }
         ]
   return new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {
-    detail: { ...detail, programFailed: true, ...defined({ process: nameOf(job) }) }
+    detail: { ...detail, programFailed: true, ...defined({ process: findProcessLabel(job) }) }
   })
 }
 

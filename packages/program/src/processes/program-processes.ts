@@ -19,7 +19,7 @@ import {
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
-import { nameOf, reportFailure } from '../launch/job.js'
+import { findProcessLabel, reportFailure } from '../launch/job.js'
 import { launch } from '../launch/launch.js'
 import { inputsOf } from '../launch/own-settings.js'
 import { assertFree, portInside, type BoundEndpoint } from '../network/ports.js'
@@ -382,7 +382,11 @@ export class ProgramProcesses {
     const subject = lost === spec.name ? 'program' : subjectOfJob(this.#jobFor(spec.name))
     const crash = await this.#runs.get(lost)?.crashed
     throw new InstarError('HostFailed', `The ${subject} could not start, because ${crash?.cause}.`, {
-      detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(this.#jobFor(lost)) }) }
+      detail: {
+        reason: 'programEnded',
+        programFailed: true,
+        ...defined({ process: findProcessLabel(this.#jobFor(lost)) })
+      }
     })
   }
 
@@ -402,7 +406,7 @@ export class ProgramProcesses {
   async #check(run: Run, name: CheckName, timeoutMs: number, signal: AbortSignal): Promise<Unready | undefined> {
     const unready = await checkReady(this.#describeCheck(run, name), timeoutMs, signal)
     if (name === 'ready' && !signal.aborted && !this.isSuspended) run.isUnready = unready !== undefined
-    return unready && { ...unready, ...defined({ process: nameOf(run.job) }) }
+    return unready && { ...unready, ...defined({ process: findProcessLabel(run.job) }) }
   }
 
   #describeCheck({ job, spec, command }: Omit<Launched, 'check'>, name: CheckName): ReadyCheck {

@@ -20,7 +20,7 @@ import { isOccupant, occupy, occupyAll, type Occupation } from '../files/data-fo
 import { assertParts, recordParts } from '../files/state-parts.js'
 import { configOf } from '../launch/command-line.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
-import { enterVolumes, nameOf, withinLimit } from '../launch/job.js'
+import { enterVolumes, findProcessLabel, withinLimit } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
 import { assertFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
 import { ProgramGate } from '../network/program-gate.js'
@@ -387,7 +387,7 @@ export class ProgramRunner {
     const { endpoints } = process.check
     const { version, program } = job
     if (spec.isCalled) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
-    const named = defined({ process: nameOf(job) })
+    const named = defined({ process: findProcessLabel(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
     void process.crashed.then(({ cause, ...crash }) => this.onEnded?.({ cause, ...named, crash }, isMissing))
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }

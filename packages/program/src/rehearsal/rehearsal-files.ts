@@ -12,7 +12,7 @@ import { DirectoryCopy, type CopiedRounds } from '../files/copy-directory.js'
 import { isLarge, makeUpperFolder, prepareSnapshot, sizeOfData, unfinishedFilesOf } from '../files/data-folder.js'
 import { listReservedNames, setOccupant } from '../files/directories.js'
 import type { Environment } from '../launch/environment.js'
-import { directoriesOf } from '../launch/job.js'
+import { listPartDirectories } from '../launch/job.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
 interface Rehearsed extends Pick<StateRehearsal, 'plan' | 'onProgress'> {
@@ -79,7 +79,7 @@ export async function copyFiles(init: Rehearsed, { processes }: RunningProgram, 
 /** Returns the bytes of the data in all parts of a copy (R26). */
 export async function sizeOfCopiedData(copy: Environment): Promise<number> {
   let bytes = 0
-  for (const each of directoriesOf(copy)) bytes += await sizeOfData(each)
+  for (const each of listPartDirectories(copy)) bytes += await sizeOfData(each)
   return bytes
 }
 
@@ -87,7 +87,7 @@ export async function sizeOfCopiedData(copy: Environment): Promise<number> {
 export async function sizeOfCopyOnDisk(copy: Environment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0
-  for (const each of directoriesOf(copy))
+  for (const each of listPartDirectories(copy))
     if (existsSync(each) && statSync(each).dev === dev) bytes += await sizeOfFolder(each)
   return bytes
 }

@@ -40,7 +40,7 @@ import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
 import { countDifferences } from '../files/compare-folders.js'
 import { discardSnapshot } from '../files/data-folder.js'
 import { directoryOf } from '../files/directories.js'
-import { directoriesOf } from '../launch/job.js'
+import { listPartDirectories } from '../launch/job.js'
 import { assertNetworkPossible } from '../network/program-network.js'
 import { databasesOf, ProgramRunner } from '../processes/program-runner.js'
 import type { ReplayTarget, SampledRead } from '../replay/answer.js'
@@ -112,7 +112,7 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
     const counts = overlays.size === 0 || over.aborted || isClear(result)
     // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
     if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
-      for (const each of directoriesOf(runner.environment)) await discardSnapshot(each).catch(() => undefined)
+      for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
     return [result, counts] as const
   })

@@ -22,7 +22,7 @@ import { assertRoomForRetry } from '../files/aside.js'
 import { storeOf } from '../files/binding.js'
 import type { Occupation } from '../files/data-folder.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
-import { directoriesOf } from '../launch/job.js'
+import { listPartDirectories } from '../launch/job.js'
 import { ownMountsOf } from '../launch/own-settings.js'
 
 /** Marks the state that a change is about to build. An upgrade through several versions resumes from `walked`, which needs the mark too. */
@@ -73,7 +73,7 @@ export function canTakeOutsideData({
 
 /** Whether a disk with data of the program lacks the room that the peer leaves to a running service. */
 export async function isAnyDiskFull(environment: Environment): Promise<boolean> {
-  for (const store of directoriesOf(environment).map(storeOf).filter(existsSync))
+  for (const store of listPartDirectories(environment).map(storeOf).filter(existsSync))
     if ((await freeBytes(store)) < (await spareBytes(store))) return true
   return false
 }
@@ -86,7 +86,7 @@ export async function assertRetryFits(
 ): Promise<void> {
   if (rollBack !== undefined) return
   const directories = [
-    ...directoriesOf(environment),
+    ...listPartDirectories(environment),
     ...(environment.databases === undefined ? [] : [environment.databases])
   ]
   for (const { to } of steps.filter(each => each.from >= meta.current)) {

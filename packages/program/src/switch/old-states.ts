@@ -10,7 +10,7 @@ import { deduplicateAside } from '../files/deduplicate-aside.js'
 import { deleteOtherDirectories, hasRoom, maybeDeleteBase, saveFingerprints } from '../files/snapshot-base.js'
 import { sizesOfStates } from '../files/state-parts.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
-import { directoriesOf } from '../launch/job.js'
+import { listPartDirectories } from '../launch/job.js'
 import { databasesOf } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
@@ -49,16 +49,16 @@ export async function deleteLeftOvers(job: ProgramJob, meta: StateMeta, signal: 
   await deleteOtherDirectories(job.stateDirectory, spacesOf(meta), signal)
   if (signal.aborted) return
   await job.volumes?.tidy(spacesOf(meta), signal)
-  for (const each of directoriesOf(job)) await maybeDeleteBase(each)
+  for (const each of listPartDirectories(job)) await maybeDeleteBase(each)
   await job.containers?.tidy()
   await databasesOf(job)?.dropUnused()
   await setDueFilesAside(job, meta, signal)
-  for (const each of directoriesOf(job)) await deduplicateAside(each, signal)
+  for (const each of listPartDirectories(job)) await deduplicateAside(each, signal)
 }
 
 /** Deletes the copies that only speed up the next release, if they are old or need the disk, or if the operator asks. */
 export async function deleteSpareCopies(environment: Environment, isAsked: boolean): Promise<void> {
-  for (const each of directoriesOf(environment)) {
+  for (const each of listPartDirectories(environment)) {
     await discardSnapshot(each, isAsked || !(await hasRoom(each)) ? 0 : preparedMsMax)
     await maybeDeleteBase(each, !isAsked)
   }
@@ -66,13 +66,13 @@ export async function deleteSpareCopies(environment: Environment, isAsked: boole
 
 /** Spares the next start of the peer the reading of large folders. No program may run any more. */
 export async function saveAllFingerprints(environment: Environment): Promise<void> {
-  for (const each of directoriesOf(environment)) if (await isLarge(each)) await saveFingerprints(each)
+  for (const each of listPartDirectories(environment)) if (await isLarge(each)) await saveFingerprints(each)
 }
 
 /** Lists the old states, with the size of all their parts (R26). A shared file counts for the newest state that has it. */
 export async function listOldStates(environment: Environment, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
-  const sizes = await sizesOfStates(directoriesOf(environment), environment.databases, spaces)
+  const sizes = await sizesOfStates(listPartDirectories(environment), environment.databases, spaces)
   return oldStates(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
 }
 

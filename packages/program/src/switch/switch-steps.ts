@@ -26,7 +26,7 @@ import { findDirectory, findOccupant, openDirectory } from '../files/directories
 import { deleteOtherDirectories, loadFingerprints } from '../files/snapshot-base.js'
 import { assertRollbackParts, recordParts } from '../files/state-parts.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { directoriesOf, enterVolumes, withinLimit } from '../launch/job.js'
+import { listPartDirectories, enterVolumes, withinLimit } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
 import type { Requests } from '../network/program-gate.js'
 import { assertNetworkPossible } from '../network/program-network.js'
@@ -126,7 +126,7 @@ export async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSw
     const rehearsal = runner.rehearsal?.version === plan.object.version ? undefined : runner.rehearsal
     rehearsal?.end.abort()
     await rehearsal?.ended
-    for (const each of directoriesOf(runner.environment)) await loadFingerprints(each)
+    for (const each of listPartDirectories(runner.environment)) await loadFingerprints(each)
     await discardSnapshots(runner, Infinity)
     const before = meta && plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before : undefined
     if (before?.current === plan.object.version) {
@@ -246,7 +246,7 @@ export async function finish({ runner, job }: Switching, record: StateRecord): P
 
 /** Deletes the copies of `copyAhead`, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
 export async function discardSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
-  if (rehearsal === undefined) for (const each of directoriesOf(environment)) await discardSnapshot(each, keptMs)
+  if (rehearsal === undefined) for (const each of listPartDirectories(environment)) await discardSnapshot(each, keptMs)
 }
 
 /** Brings the files of the recorded state into the data folder, where a failed or interrupted attempt may have left its own. */
