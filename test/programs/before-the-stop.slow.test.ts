@@ -11,7 +11,7 @@ test('a backup or a restart that could not bring the stack back stops nothing (R
   await sh(peer, 'touch /memory/unbroken')
   rmdirSync(author.path('photos'))
   await expect(peer.control.copyForBackup()).rejects.toThrow('The mount at /photos cannot be used')
-  expect(await author.fail(1, 'restart')).toContain('The mount at /photos cannot be used')
+  expect(await author.fail(1, 'restart')).toMatch(/^instar: The mount at \/photos cannot be used/)
   expect(await sh(peer, 'ls /memory')).toBe('unbroken')
 })
 

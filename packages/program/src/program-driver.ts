@@ -39,6 +39,7 @@ import { configOfProgram, Configs } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { enterForExec, Execs, findProcess, type Exec, type ExecRequest } from './exec.js'
+import { assertLaunchable } from './launch/launch.js'
 import { assertMountsFit } from './launch/own-settings.js'
 import { askReady } from './processes/ask-checks.js'
 import { databasesOf, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
@@ -167,9 +168,11 @@ export class ProgramDriver implements Driver {
     )
   }
 
-  /** Makes the next switch restart one process, or all. @throws InstarError BadInput */
-  markForRestart(name?: string): void {
-    this.#init.runner.markForRestart(this.processes(name).map(each => each.name))
+  /** Makes the next switch restart one process, or all. @throws InstarError if the name is unknown, or if a process could not start again (R27) */
+  async markForRestart(name?: string): Promise<void> {
+    const [{ runner, config }, processes] = [this.#init, this.processes(name)]
+    if (runner.running !== undefined) await assertLaunchable({ ...runner.running.job, values: config() }, processes)
+    runner.markForRestart(processes.map(each => each.name))
   }
 
   /** Runs a command of the operator, after any switch that has begun. @throws InstarError */

@@ -62,12 +62,12 @@ export class ConfigControl {
     return { ...this.report(), ...defined({ unread: unread.length === 0 ? undefined : unread }) }
   }
 
-  /** Restarts one process or the whole service, in the same way as for a changed value. @throws InstarError BadInput */
+  /** Restarts one process or the whole service, in the same way as for a changed value. @throws InstarError if it cannot restart */
   async restart(process: string | undefined): Promise<ConfigReport> {
     const { programs, engine, log } = this.#init
     if (engine.state.isWithoutService)
       throw new InstarError('BadInput', 'This peer runs no service, so nothing can restart.')
-    programs.markForRestart(process)
+    await programs.markForRestart(process)
     log.info({ process }, 'the operator has asked for a restart')
     engine.input({ fact: 'configChanged' })
     await engine.settled()
