@@ -162,8 +162,8 @@ describe('a first start (R25)', () => {
     expect([pass(), reason()]).toEqual(['trial', expect.stringContaining('it needs a person')])
   })
 
-  it('does not delay a repair, which gets the data from before the migration', () => {
-    const { peer, world, pass, repair } = onTrial()
+  it.for(['copy', 'none'] as const)('does not delay a repair with --back %s, which gets the unmigrated data', back => {
+    const { peer, world, pass, repair } = onTrial({ back })
     peer.input({ fact: 'configChanged' })
     repair()
     pass()

@@ -88,13 +88,15 @@ function handleInterruption(turn: Turn, progress: VersionProgress, watch: TrialW
 }
 
 /**
- * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first rolls back, if that leads to
- * the snapshot (R25). Returns whether it does.
+ * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first returns to the snapshot, unless
+ * the authors have promised to keep the trial's writes (R25). Returns whether it does.
  */
 export function maybeRollBackFirst(turn: Turn, repair: number): boolean {
   const { state } = turn
-  const { phase, firstStart } = state.versions.get(state.running) ?? {}
-  if (phase !== 'trial' || firstStart !== 'running' || findBack(state, state.running) !== 'copy') return false
+  const [progress, back] = [state.versions.get(state.running), findBack(state, state.running)]
+  if (progress?.phase !== 'trial' || progress.firstStart !== 'running' || (back !== 'copy' && back !== 'none'))
+    return false
+  recordFirstStart(turn, progress, 'undone')
   rollBack(turn, state.running, { code: 'replaced', words: `version ${repair} supersedes it during its first start` })
   return true
 }
