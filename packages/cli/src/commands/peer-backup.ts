@@ -102,10 +102,14 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     restoreBackup({
       ...{ file, opened, dataDirectory, now: io.now },
       queuedCalls: options.queuedCalls,
-      async confirm({ made, peer, dataFolder, staying, returning, rebound }) {
+      async confirm({ made, peer, dataFolder, staying, returning, rebound, uncoveredDatabases }) {
         if (staying.length > 0) io.line(`These settings differ, and stay as they are now: ${staying.join(', ')}.`)
         if (returning.length > 0) io.line(`These values differ, and return with the data: ${returning.join(', ')}.`)
         for (const each of rebound) await confirm(`${each} Restore the volume there?`, options, io)
+        for (const each of uncoveredDatabases)
+          io.line(
+            `Warning: the backup lacks the database ${each}, so later steps would run on its rows a second time. Restore or empty it yourself before you start the peer.`
+          )
         if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataPaths(dataDirectory).root, '/')))
           io.line(
             `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`

@@ -4,7 +4,14 @@
 import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { carriedStops, closing, importRecordPrefix, maybeParseJson, unlessMissing } from '@instar/core'
+import {
+  carriedStops,
+  closing,
+  importRecordPrefix,
+  maybeParseJson,
+  toDatabaseBinding,
+  unlessMissing
+} from '@instar/core'
 import { replaceFile, type DataPaths } from '@instar/disk'
 import { toRecord } from '../engine/engine.js'
 import { readStoredStops } from '../engine/stored-stops.js'
@@ -17,17 +24,19 @@ export interface SettingDifferences {
   readonly returning: readonly string[]
   /** One sentence for each volume that returns to another folder. */
   readonly rebound: readonly string[]
+  /** The own databases of which the backup has no rows. The peer cannot know which of their rows are older, so it changes none (R26). */
+  readonly uncoveredDatabases: readonly string[]
 }
 
 /** Writes the settings that stay into an unpacked backup. Also returns the volumes to restore, which lack those that are kept by now. */
 export async function mergeSettings(
   present: DataPaths,
   unpacked: DataPaths,
-  { volumes: all = [] }: BackupIndex
+  { volumes: all = [], databases = [] }: BackupIndex
 ): Promise<SettingDifferences & Pick<BackupIndex, 'volumes'>> {
   const [settings, oldSettings] = [await jsonIn(present.config), await jsonIn(unpacked.config)]
   if (settings?.['network'] === undefined)
-    return { staying: await keepPolicy(present, unpacked), returning: [], rebound: [] }
+    return { staying: await keepPolicy(present, unpacked), returning: [], rebound: [], uncoveredDatabases: [] }
   const [values = {}, old = {}] = [await jsonIn(present.serviceConfig), await jsonIn(unpacked.serviceConfig)]
   const volumes = all.filter(each => values[`kept.${each.volume}`] === undefined)
   const stays = (name: string): boolean =>
@@ -47,7 +56,14 @@ export async function mergeSettings(
     .filter(name => name.startsWith('folder.'))
     .map(name => `${name} returns from ${place(values[name])} to ${place(old[name])}.`)
   const own = [...differences(settings, oldSettings), ...(await keepPolicy(present, unpacked))]
-  return { volumes, staying: [...own, ...staying], returning, rebound }
+  const uncoveredDatabases = listOwnDatabases(values).filter(name => !databases.includes(name))
+  return { volumes, staying: [...own, ...staying], returning, rebound, uncoveredDatabases }
+}
+
+function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
+  return Object.entries(values)
+    .filter(([name, value]) => name.startsWith('database.') && toDatabaseBinding(String(value))?.isOwn === true)
+    .map(([name]) => name.slice('database.'.length))
 }
 
 /** Writes the present holds and policy into the journal of a backup. Returns the names of the rules that differ. */
