@@ -81,7 +81,7 @@ it(
 it.for([
   ['kill -KILL $$', true],
   ['exit 1', false]
-] as const)('tells a killed migration from one that fails: %s', needs('bubblewrap'), async ([script, isKilled]) => {
+] as const)('reports whether a failed migration was killed: %s', needs('bubblewrap'), async ([script, isKilled]) => {
   const { result } = await rehearse(['sh', '-c', script])
   expect(result.ok ? 'passed' : [result.error.code, wasKilled(result.error)]).toEqual(['TransformFailed', isKilled])
 })
