@@ -17,6 +17,7 @@ services:
   web:
     image: ./${release}.tar
     command: [sh, -c, 'wget -qO- db:5432/cgi-bin/sh --post-data=true && exec httpd -f -p 80 -h /www']
+    healthcheck: { test: pidof httpd }
     ports: ['80']
     volumes: ${JSON.stringify(volumes)}
     depends_on: [db]
@@ -41,6 +42,7 @@ const migration = `
   report:
     image: ./1.tar
     command: [sleep, '600']
+    healthcheck: { test: pidof sleep }
     depends_on: { migrate: { condition: service_completed_successfully } }`
 
 const inDatabase = (script: string) => `wget -qO- db:5432/cgi-bin/sh --post-data='${script}'`

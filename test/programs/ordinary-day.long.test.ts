@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { Author, quickly } from '../fixtures/releases.js'
 import { runs, sh } from './shell-image.js'
-import { after, at, authorOfStack, options, patience, startStack, writeStack } from './stacks.js'
+import { after, at, authorOfStack, checked, options, patience, startStack, writeStack } from './stacks.js'
 import { begin, run, atTerminal } from './ordinary-day.js'
 
 test('a command ends although a child stays, or a rehearsal has suspended it', options, async () => {
@@ -63,7 +63,10 @@ test('an upgrade waits for a command in a folder program, and a rollback or a de
 test('a renamed volume needs an answer, and the operator who approves sees the warning', options, async () => {
   const { author, peer } = await startStack({ web: { ports: ['80'], volumes: ['./files:/files'] } })
   await sh(peer, 'touch /files/a')
-  const stack = { front: { ports: ['80'], volumes: ['uploads:/moved'] }, worker: { volumes: ['uploads:/in'] } }
+  const stack = {
+    front: { ...checked, ports: ['80'], volumes: ['uploads:/moved'] },
+    worker: { ...checked, volumes: ['uploads:/in'] }
+  }
   writeStack(author, stack, { volumes: { uploads: { name: 'files' } } })
   expect(await author.succeed(`release compose.yaml ${quickly}`)).not.toContain('EMPTY')
   expect(await sh(peer, 'ls /moved')).toBe('a')
