@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { toReason, wholeWords, type ClassUpgrade, type HostPlan } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
-import { Simulation } from './simulation.js'
+import { Simulation, type SimulationOptions } from './simulation.js'
 
 const image = { digest: `sha256:${'0'.repeat(64)}`, container: {} }
 const program = { files: { any: 'a'.repeat(64) }, run: ['./serve'], config: [], image }
@@ -15,15 +15,16 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     data: 'old',
     isMigrating: false,
     isInFirstStart: false,
+    writesOutside: false,
     rollbacks: new Array<string>(),
     plan: undefined as HostPlan | undefined
   }
-  const onServe = (plan: HostPlan): boolean => {
+  const onServe: SimulationOptions['onServe'] = plan => {
     const isUpgrade = peer.state.host.switching?.purpose === 'upgrade' && plan.object.version === 2
     if (plan.object.version !== 2 || plan.configChanges !== world.plan?.configChanges) interrupt()
     world.plan = plan
     if (isUpgrade) Object.assign(world, { isInFirstStart: true, isMigrating: world.data === 'begun' })
-    return isUpgrade
+    return isUpgrade ? { isMigrating: true, ...(world.writesOutside && { writesOutside: true }) } : undefined
   }
   const interrupt = (): void => void Object.assign(world, { isInFirstStart: false, isMigrating: false })
   const onSwitch = ({ rollBack, object }: HostPlan): undefined => {
@@ -82,8 +83,9 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
   }
 }
 
-function onTrial(over?: Partial<ClassUpgrade>) {
+function onTrial(over?: Partial<ClassUpgrade>, writesOutside = false) {
   const story = upgrade(over)
+  story.world.writesOutside = writesOutside
   story.until(() => phaseOf(story.peer, 2) === 'trial')
   return story
 }
@@ -151,6 +153,27 @@ describe('a first start (R25)', () => {
       expect([pass(), world.rollbacks]).toEqual([phase, rollbacks])
     }
   )
+
+  describe.for(['copy', 'none'] as const)('with --back %s', back => {
+    it.for(['data outside the snapshot', 'a stop of the peer'])('stays on its data, and asks because of %s', cause => {
+      const { peer, world, pass, reboot, reason, order } = onTrial({ back }, cause === 'data outside the snapshot')
+      if (!world.writesOutside) peer.input({ fact: 'firstStartEnded', version: 2, outcome: 'stopped' })
+      reboot()
+      expect([pass(), reason()]).toEqual(['trial', expect.stringContaining('it needs a person')])
+      reboot()
+      order('resume')
+      expect(pass()).toBe('trial')
+      order('approve')
+      expect([pass(), world.rollbacks]).toEqual(['committed', []])
+    })
+
+    it('is not undone for a repair, which would repeat the steps on data outside the snapshot', () => {
+      const { peer, world, pass, repair } = onTrial({ back }, true)
+      repair()
+      pass()
+      expect([phaseOf(peer, 3), world.rollbacks]).toEqual(['committed', []])
+    })
+  })
 
   it('does not delay a halt, and an exact rollback makes the next attempt ask the operator', () => {
     const { world, pass, order, finish, reason } = onTrial({ back: 'exact' })

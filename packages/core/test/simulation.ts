@@ -93,8 +93,8 @@ interface Pending {
 }
 
 export interface SimulationOptions {
-  /** Runs when a switch succeeds. Returns whether the switch has begun a first start. */
-  readonly onServe?: (plan: HostPlan) => boolean
+  /** Runs when a switch succeeds. Describes the first start that the switch has begun, if any. */
+  readonly onServe?: (plan: HostPlan) => { isMigrating: true; writesOutside?: true } | undefined
   readonly peers: number
   readonly seed: number
   readonly timing?: Partial<Timing>
@@ -746,14 +746,13 @@ export class SimulatedPeer {
     }
     disk.futures = new Map(plan.future.map(({ revision, bundle }) => [revision, bundle]))
     disk.walkedTo = undefined
-    const isMigrating = simulation.options.onServe?.(plan)
     this.done(id, {
       of: 'switchHost',
       ok: true,
       stateVersion: plan.object.version,
       steps: disk.meta?.steps,
       building,
-      ...(isMigrating && { isMigrating })
+      ...simulation.options.onServe?.(plan)
     })
     if (simulation.options.scarceBundles !== undefined) this.input({ fact: 'oldStates', states: disk.old })
     if (simulation.options.faults?.endlessBuild?.(this) === true) return

@@ -21,6 +21,8 @@ interface SwitchSuccess {
   readonly building: ReadonlyMap<number, BuildProgress>
   /** Whether the switch has begun a first start that outlasts it. The driver reports its outcome later (R25). */
   readonly isMigrating?: boolean
+  /** Whether that first start can write data that its snapshot does not cover. */
+  readonly writesOutside?: boolean
   readonly timings: SwitchTimings
 }
 

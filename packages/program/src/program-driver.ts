@@ -49,6 +49,7 @@ import type { SampledRead } from './replay/answer.js'
 import { decideBackup } from './supervisor/queries.js'
 import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
 import type { FirstStartOutcome } from './supervisor/state.js'
+import { canWriteOutsideState } from './switch/attempts.js'
 import { BackgroundCleanup } from './switch/background-cleanup.js'
 import * as oldStates from './switch/old-states.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './switch/state-record.js'
@@ -312,10 +313,10 @@ export class ProgramDriver implements Driver {
     return { result: await working, pauseMs: switched.timings.pauseMs }
   }
 
-  /** Reports the outcome of the first start that an upgrade has begun. Returns whether there is one. */
-  #followFirstStart({ job, processes }: RunningProgram): boolean {
+  /** Reports the outcome of the first start that an upgrade has begun. Describes that start, if there is one. */
+  #followFirstStart({ job, processes }: RunningProgram): Record<'isMigrating' | 'writesOutside', boolean> | undefined {
     const { firstStart } = processes
-    if (firstStart === undefined || firstStart === this.#firstStart) return false
+    if (firstStart === undefined || firstStart === this.#firstStart) return undefined
     this.#firstStart = firstStart
     this.#firstStartReported = firstStart.then(outcome =>
       this.#inTurn(async () => {
@@ -324,7 +325,7 @@ export class ProgramDriver implements Driver {
         if (!this.#stopping.signal.aborted) this.#init.onFirstStart?.(job.version, outcome)
       })
     )
-    return true
+    return { isMigrating: true, writesOutside: canWriteOutsideState(job) }
   }
 
   async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
@@ -340,8 +341,8 @@ export class ProgramDriver implements Driver {
     try {
       const meta = await this.#serve({ plan, clock, signal, whileClosed, onRecord })
       log.info({ plan: plan.plan, ...clock.timings() }, 'the program runs its new plan')
-      const isMigrating = this.#last !== undefined && this.#followFirstStart(this.#last.program)
-      return { ok: true, meta, isMigrating, building: new Map(), timings: clock.timings() }
+      const firstStart = this.#last && this.#followFirstStart(this.#last.program)
+      return { ok: true, meta, ...firstStart, building: new Map(), timings: clock.timings() }
     } catch (thrown) {
       const error = toDriverError(thrown, signal)
       log.warn(

@@ -47,7 +47,7 @@ function addPeerStop(peer: Command): void {
       } catch (cause) {
         if (!(cause instanceof InstarError) || cause.code !== 'Timeout') throw cause
         const directory = dataDirectoryOf(options, io)
-        const message = `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be saving its data.`
+        const message = `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be migrating or saving its data.`
         throw new InstarError('Timeout', message, { detail: { directory }, cause })
       } finally {
         clearInterval(progress)

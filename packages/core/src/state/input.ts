@@ -95,8 +95,12 @@ export type Fact =
   | { readonly fact: 'configChanged' }
   /** The first command of `instar exec` has begun, or the last one has ended. */
   | { readonly fact: 'exec'; readonly isRunning: boolean }
-  /** The first start of a switch with `isMigrating` has ended (R25). */
-  | { readonly fact: 'firstStartEnded'; readonly version: number; readonly outcome: 'finished' | 'interrupted' }
+  /** The first start of a switch with `isMigrating` has ended (R25). With `stopped`, a stop of the peer can wait no longer. */
+  | {
+      readonly fact: 'firstStartEnded'
+      readonly version: number
+      readonly outcome: 'finished' | 'interrupted' | 'stopped'
+    }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**
@@ -232,6 +236,8 @@ export type SwitchOutcome =
       readonly building: readonly number[]
       /** The program may still be migrating its data. `firstStartEnded` follows. */
       readonly isMigrating?: true
+      /** That program can write data that its snapshot does not cover. */
+      readonly writesOutside?: true
     }
   /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
   | (Failure & {

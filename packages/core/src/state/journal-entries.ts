@@ -84,7 +84,11 @@ export type JournalEntry =
       /** The trial has begun afresh after an outage of a database. */
       readonly hadOutage?: true
       /** The fields of `VersionProgress` about the first start. They outlast the trial. */
-      readonly firstStart?: { readonly state?: 'running' | 'interrupted' | 'undone'; readonly interruptions: number }
+      readonly firstStart?: {
+        readonly state?: 'running' | 'interrupted' | 'undone'
+        readonly interruptions: number
+        readonly undoNeedsOperator?: true
+      }
       /** What the calls have shown about a committed version. The peer goes on judging while this is `open`. */
       readonly verdict?: 'open' | 'passed' | 'waived'
     }

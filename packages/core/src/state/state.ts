@@ -231,6 +231,8 @@ export interface VersionProgress {
   hasReadEntry?: true | undefined
   /** Set while the data may be half migrated; see first-start.ts. */
   firstStart?: 'running' | 'interrupted' | 'undone' | undefined
+  /** Whether only the operator may undo that first start. */
+  undoNeedsOperator?: true | undefined
   /** How many first starts of this version were interrupted. */
   interruptions: number
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */

@@ -235,6 +235,7 @@ export class Performer {
         stateVersion: result.meta.current,
         steps: result.meta.steps,
         ...(result.isMigrating && { isMigrating: true }),
+        ...(result.writesOutside && { writesOutside: true }),
         building
       })
       // Report the old states after the switch result, because measuring their sizes is slow.

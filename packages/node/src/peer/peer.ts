@@ -311,15 +311,16 @@ export class Peer {
     if (this.#stopping.signal.aborted) throw new InstarError('Stopped', 'The peer was stopped while it started.')
   }
 
-  /** The service keeps serving meanwhile. An earlier stop would make the next start set its latest writes aside (R25). */
+  /** The service keeps serving meanwhile. An earlier stop could leave its data half migrated (R25). */
   async #awaitFirstStart(): Promise<void> {
     const { log, programs, engine } = this.#parts
     log.warn(`the peer stops later, because ${firstStartWait.words}`)
-    // After a timeout or a failed write, the journal still shows an unfinished first start.
-    await programs
-      .awaitFirstStart(AbortSignal.timeout(firstStartWaitMsMax))
-      .then(() => engine.settled())
-      .catch(() => undefined)
+    await programs.awaitFirstStart(AbortSignal.timeout(firstStartWaitMsMax)).catch(() => {
+      log.warn('the peer stops within a first start, so its next start asks the operator to check the data')
+      engine.input({ fact: 'firstStartEnded', version: engine.state.running, outcome: 'stopped' })
+    })
+    // After a failed write, the journal still shows an unfinished first start.
+    await engine.settled().catch(() => undefined)
   }
 
   async #stopParts(): Promise<void> {

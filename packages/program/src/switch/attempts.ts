@@ -11,6 +11,7 @@ import {
   foldersOf,
   grantsOf,
   isDirect,
+  processesOf,
   toDatabaseBinding,
   withKept,
   type HostPlan,
@@ -24,6 +25,10 @@ import type { Occupation } from '../files/data-folder.js'
 import type { ProgramJob, Environment } from '../launch/environment.js'
 import { listPartDirectories } from '../launch/job.js'
 import { ownMountsOf } from '../launch/own-settings.js'
+
+interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
+  readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'>
+}
 
 /** Marks the state that a change is about to build. An upgrade through several versions resumes from `walked`, which needs the mark too. */
 export function markAttempt(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
@@ -55,20 +60,37 @@ export function toOccupation(meta: StateMeta, discarded?: string): Occupation {
  * Whether a migration can take data from a place that no rollback covers, or have callers. Its outgoing connections do not count, because
  * every migration may open some.
  */
-export function canTakeOutsideData({
-  program,
-  values,
-  launcher: { sandbox }
-}: Pick<ProgramJob, 'program' | 'values'> & { readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'> }): boolean {
+export function canTakeOutsideData(job: JobAccess): boolean {
+  const { program } = job
+  return (
+    canWriteOutsideState(job) ||
+    listKeptVolumes(job).length > 0 ||
+    grantsOf(program).length > 0 ||
+    endpointsOf(program).some(isDirect)
+  )
+}
+
+/** Whether a program can write a folder or a declared database that no rollback covers. */
+export function canWriteOutsideState(job: JobAccess): boolean {
+  const { program, values } = job
+  const { sandbox } = job.launcher
+  const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+  const isWritable = (name: string): boolean => {
+    const own = mounts.filter(each => each.volume === name)
+    return own.length === 0 || own.some(each => each.readOnly !== true)
+  }
   return (
     sandbox === undefined ||
     sandbox.write.length > 0 ||
     ownMountsOf(values).some(each => each.isWritable) ||
-    foldersOf(withKept(program, values), 'rolled back').length < foldersOf(program).length ||
-    databasesOf(program).some(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== true) ||
-    grantsOf(program).length > 0 ||
-    endpointsOf(program).some(isDirect)
+    listKeptVolumes(job).some(isWritable) ||
+    databasesOf(program).some(([name]) => toDatabaseBinding(values[`database.${name}`])?.isOwn !== true)
   )
+}
+
+function listKeptVolumes({ program, values }: JobAccess): string[] {
+  const covered = foldersOf(withKept(program, values), 'rolled back')
+  return foldersOf(program).filter(name => !covered.includes(name))
 }
 
 /** Whether a disk with data of the program lacks the room that the peer leaves to a running service. */

@@ -2,9 +2,16 @@ import type { ProgramPlan, StateMeta } from '@instar/core'
 import type { Sandbox } from '@instar/sandbox'
 import { dueToSetAside } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { canTakeOutsideData, markAttempt, markUnfinished, toOccupation } from '../../src/switch/attempts.js'
+import {
+  canTakeOutsideData,
+  canWriteOutsideState,
+  markAttempt,
+  markUnfinished,
+  toOccupation
+} from '../../src/switch/attempts.js'
 import { image, plainProgram } from '../jobs.js'
 
+const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as Sandbox })
 const stateAt = (current: number): StateMeta => ({
   ...{ format: 1, network: '', current, chainId: '', revision: 1, generation: current },
   spaces: { object: `s${current}`, past: {}, future: {} }
@@ -29,7 +36,6 @@ describe('an upgrade that has failed at its second version (R24)', () => {
 })
 
 describe('the files of a failed migration (R24)', () => {
-  const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as Sandbox })
   const volumes = { media: { kind: 'folder' }, db: { kind: 'postgresql' } } as const
   const values = { 'mount.a': '/a:/a', 'database.db': 'own:postgresql://host/db' }
   const job = { program: { ...plainProgram, volumes }, values, launcher: createLauncher() }
@@ -51,4 +57,10 @@ describe('the files of a failed migration (R24)', () => {
   ])('stay with %s', (_, change) => {
     expect(canTakeOutsideData({ ...job, ...change })).toBe(true)
   })
+})
+
+it.each([true, false])('a snapshot covers all writes only if a kept volume is read-only: %s (R25)', readOnly => {
+  const volumes = { media: { kind: 'folder', kept: true } } as const
+  const program = { ...plainProgram, volumes, image: { ...image, mounts: { '/media': { volume: 'media', readOnly } } } }
+  expect(canWriteOutsideState({ program, values: {}, launcher: createLauncher() })).toBe(!readOnly)
 })

@@ -3,7 +3,10 @@
 //
 //     running → finished: the trial can commit
 //             → interrupted → undone: the peer returns to the snapshot, and upgrades again
-//                           → approved by the operator, if the authors have promised to keep the trial's writes
+//                           → held, until the operator approves or undoes it
+//
+// The peer holds the trial if the authors have promised to keep its writes, or if the operator has stopped the peer. It also does so if the
+// snapshot lacks some of the data, because another attempt would run the steps on that data twice.
 //
 // The program's supervisor reports how a first start ends. After a restart of the peer, a running one counts as interrupted.
 
@@ -29,15 +32,24 @@ export function recordFirstStart(
 ): void {
   if (progress.firstStart === firstStart) return
   progress.firstStart = firstStart
+  if (firstStart === undefined) progress.undoNeedsOperator = undefined
   if (firstStart === 'interrupted') progress.interruptions++
   note(turn, progress.version, toFirstStartNote(progress))
 }
 
+/** Records the first start that a switch has begun. Data from an interrupted attempt stays in doubt. */
+export function beginFirstStart(turn: Turn, progress: VersionProgress, writesOutside: boolean): void {
+  if (progress.firstStart === 'interrupted') return
+  if (writesOutside) progress.undoNeedsOperator = true
+  recordFirstStart(turn, progress, 'running')
+}
+
 /** Ends the first start of the running version, if it is still in progress. */
-export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted'): void {
+export function endFirstStart(turn: Turn, outcome: 'finished' | 'interrupted' | 'stopped'): void {
   const progress = turn.state.versions.get(turn.state.running)
-  if (progress?.firstStart === 'running')
-    recordFirstStart(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
+  if (progress?.firstStart !== 'running') return
+  if (outcome === 'stopped') progress.undoNeedsOperator = true
+  recordFirstStart(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
 }
 
 /** Handles a switch that has changed the state's version, but has not reported success. Its processes are gone. */

@@ -75,16 +75,19 @@ export function callNoteOf(trial: TrialWatch): TrialNote {
 }
 
 /** Returns the fields that the journal keeps about a first start. */
-export function toFirstStartNote({ firstStart, interruptions }: VersionProgress): TrialNote {
-  return { firstStart: { interruptions, ...defined({ state: firstStart }) } }
+export function toFirstStartNote({ firstStart, interruptions, undoNeedsOperator }: VersionProgress): TrialNote {
+  return { firstStart: { interruptions, ...defined({ state: firstStart, undoNeedsOperator }) } }
 }
 
 export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type: 'trial' }>, { monoMs }: Now): void {
   const progress = state.versions.get(entry.version)
   if (progress === undefined) return
   const { beganAtMs, lastedMs, before, failure, firstStart } = entry
-  if (firstStart !== undefined)
-    Object.assign(progress, { firstStart: firstStart.state, interruptions: firstStart.interruptions })
+  if (firstStart !== undefined) {
+    progress.firstStart = firstStart.state
+    progress.interruptions = firstStart.interruptions
+    progress.undoNeedsOperator = firstStart.undoNeedsOperator
+  }
   if (beganAtMs !== undefined) {
     const { crashesBefore = 0, missedBefore = false } = entry
     progress.approval.delete('keepTrial')

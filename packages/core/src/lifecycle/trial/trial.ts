@@ -77,28 +77,33 @@ export function endTrials(turn: Turn): void {
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
 
-/** Returns to the snapshot after an interrupted first start. If the authors have promised to keep the trial's writes, the operator decides (R25). */
+/** Returns to the snapshot after an interrupted first start, or leaves that decision to the operator (R25). */
 function handleInterruption(turn: Turn, progress: VersionProgress, watch: TrialWatch): void {
   const { state } = turn
   const { version } = progress
   if (watch.failure !== undefined || watch.outage !== undefined) return
   const [back, cause] = [findBack(state, version), describeInterruptions(progress)]
-  if (back === 'none' || (back === 'copy' && rollsBackByItself(state, version, watch))) rollBack(turn, version, cause)
+  if (mayUndo(state, progress) && (back === 'none' || rollsBackByItself(state, version, watch)))
+    rollBack(turn, version, cause)
   else holdTrial(turn, progress, watch, cause)
 }
 
 /**
- * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first returns to the snapshot, unless
- * the authors have promised to keep the trial's writes (R25). Returns whether it does.
+ * A repair does not wait for a first start, but must not inherit half-migrated data either. So the peer first returns to the snapshot, if it
+ * may (R25). Returns whether it does.
  */
 export function maybeRollBackFirst(turn: Turn, repair: number): boolean {
   const { state } = turn
-  const [progress, back] = [state.versions.get(state.running), findBack(state, state.running)]
-  if (progress?.phase !== 'trial' || progress.firstStart !== 'running' || (back !== 'copy' && back !== 'none'))
-    return false
+  const progress = state.versions.get(state.running)
+  if (progress?.phase !== 'trial' || progress.firstStart !== 'running' || !mayUndo(state, progress)) return false
   recordFirstStart(turn, progress, 'undone')
   rollBack(turn, state.running, { code: 'replaced', words: `version ${repair} supersedes it during its first start` })
   return true
+}
+
+function mayUndo(state: PeerState, { version, undoNeedsOperator }: VersionProgress): boolean {
+  const back = findBack(state, version)
+  return undoNeedsOperator !== true && (back === 'copy' || back === 'none')
 }
 
 /** Returns how this peer rolls a version back. Undefined if the version does not change the class. */

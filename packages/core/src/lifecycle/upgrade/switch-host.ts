@@ -20,7 +20,7 @@ import { recordUpgradeTo, leave } from './record-upgrade.js'
 import { heldOnPathTo, stopOf } from '../../state/stop.js'
 import { needsRefusedVersion } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
-import { assumeInterruption, recordFirstStart } from '../trial/first-start.js'
+import { assumeInterruption, beginFirstStart } from '../trial/first-start.js'
 import { crashesMax } from '../../health/judge.js'
 import {
   failTrial,
@@ -218,8 +218,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
-    if (upgraded !== undefined && outcome.isMigrating)
-      recordFirstStart(turn, upgraded, upgraded.firstStart === 'interrupted' ? 'interrupted' : 'running')
+    if (upgraded !== undefined && outcome.isMigrating) beginFirstStart(turn, upgraded, outcome.writesOutside === true)
     reached(turn, switching.goal)
     if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
     return
