@@ -86,6 +86,8 @@ async function build(
     processes[name] = {
       ...process,
       ...(once.includes(name) ? { once: true } : defined({ ready, readyMs })),
+      // Any service may be the one that migrates (R25).
+      ...(chosen.readyMs !== undefined && { readyMs: Math.max(chosen.readyMs, readyMs ?? 0) }),
       ...(after.length > 0 && { after }),
       ...(aliases.length > 0 && { aliases: [...aliases] }),
       ...(grace !== undefined && { stopMs: Math.max(1, Math.round(nanosecondsOf(grace) / 1e6)) })

@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { flawOfProgram, type Program } from '@instar/core'
+import { flawOfProgram, processesOf, type Program } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'
@@ -25,10 +25,10 @@ async function createProject(files: Record<string, string> = {}, env: Workplace[
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     writeFileSync(join(folder, path), text, { mode: 0o644 })
   }
-  const build = async (text: string, earlier?: Program) => {
+  const build = async (text: string, earlier?: Program, chosen = {}) => {
     const file = join(folder, 'compose.yaml')
     writeFileSync(file, text)
-    const built = await buildCompose(file, { chosen: {}, earlier, workplace, privateFolders: [join(folder, 'keys')] })
+    const built = await buildCompose(file, { chosen, earlier, workplace, privateFolders: [join(folder, 'keys')] })
     expect(flawOfProgram(built.program)).toBeUndefined()
     const contents = built.bundles.flatMap(({ manifest, source }) =>
       manifest.files.map(({ path }) => [path, readFileSync(join(source, path), 'utf8')] as const)
@@ -283,6 +283,15 @@ describe('a compose file', needs('docker-compose'), () => {
     const text = web(`ports: [22, 80, 443] }, ${mail}, db: { image: ./app, ports: [5432], healthcheck: { test: ping }`)
     const { endpoints = {} } = (await (await createProject())(text)).program
     expect(Object.keys(endpoints).filter(name => !endpoints[name]?.optional)).toEqual(['port_25', 'port'])
+  })
+
+  it('gives each service the start timeout, unless its check allows more (R25)', async () => {
+    const others = `job: { image: ./app }, backend: { image: ./app, healthcheck: { disable: true } },
+      db: { image: ./app, healthcheck: { start_period: 10m }`
+    const text = web(`ports: [80], depends_on: { job: { condition: service_completed_successfully } } }, ${others}`)
+    const { program } = await (await createProject())(text, undefined, { readyMs: 300_000 })
+    const limits = Object.fromEntries(processesOf(program).map(each => [each.name, each.readyMs]))
+    expect(limits).toEqual({ web: 300_000, job: 300_000, backend: 300_000, db: 690_000 })
   })
 
   it('lets two services publish the same inner port', async () => {

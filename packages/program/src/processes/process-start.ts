@@ -2,7 +2,7 @@
 
 import { once as onceEmitted } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { defined, InstarError, mayBeWorker, raiseWords, readyMsDefault } from '@instar/core'
+import { defined, InstarError, isComposeProgram, mayBeWorker, raiseWords, readyMsDefault } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { mentionsFullDisk, findProcessLabel } from '../launch/job.js'
@@ -59,7 +59,9 @@ async function awaitSign({ spec, command, check }: Launched, signal: AbortSignal
     case 'available':
       return poll(async () => !(await isUnavailable(check, signal)), signal)
     case 'listening':
-      return (await untilListening(command, signal, spec.hasCheck ? portAfterCheckMs : Infinity)) || spec.hasCheck
+      return (
+        (await untilListening(command, signal, spec.hasCheck ? portAfterCheckMs : spec.listeningMs)) || spec.hasCheck
+      )
     case 'surviving':
       return Promise.race([delay(briefMs), command.exited]).then(() => false)
     case undefined:
@@ -102,7 +104,7 @@ export function toStartError(job: ProgramJob, exit: ProcessExit, late?: Unready)
           { how, reason: 'programEnded' }
         ]
       : [
-          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', isMain ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
+          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${raiseWords('limitFactor', isMain || isComposeProgram(job.program) ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
           { timeoutMs: readyMs, reason: 'programLate' }
         ]
   return new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', `The ${subjectOfJob(job)} ${what}.`, {

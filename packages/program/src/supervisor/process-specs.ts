@@ -58,6 +58,8 @@ export interface ProcessSpec {
   readonly readyMs: number
   readonly hasCheck: boolean
   readonly sign: ReadySign | undefined
+  /** How long the sign `listening` may take without a check. */
+  readonly listeningMs: number
   /** The endpoints that may stay closed. */
   readonly optionalEndpoints: readonly string[]
   /** Those of them that will probably open. */
@@ -120,6 +122,8 @@ function describeProcess(facts: StartFacts, process: ProcessPlan, all: readonly 
     rank: startsAtOnce ? 0 : rankForStart(kind),
     needs: withNeeds.filter(each => each !== process).map(each => each.name),
     sign: chooseSign(kind),
+    // A new worker often has the image of a server, and never opens the exposed port.
+    listeningMs: (previous ?? own) === undefined ? Math.min(readyMs, readyMsDefault) : readyMs,
     optionalEndpoints: optional.map(each => each.name),
     expectedEndpoints: expected.map(each => each.name),
     mayFinish: once || (container !== undefined && !container.restarts && !isMain && !kind.hasEndpoint),

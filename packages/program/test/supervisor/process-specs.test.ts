@@ -67,6 +67,12 @@ it('waits for a port if a service has listened before, or else if its image expo
   expect(column('sign', services, { isFolder: true })).toEqual({ known: 'listening' })
 })
 
+it('waits at most a minute for a port that only the image announces', () => {
+  const slow = { ...server, readyMs: 600_000 }
+  const services = { app: { ...slow, previous: { isSame: false, listens: true } }, fresh: slow, quick: { readyMs: 5 } }
+  expect(column('listeningMs', services)).toEqual({ app: 600_000, fresh: 60_000, quick: 5 })
+})
+
 it('lets only a job, or a minor container without ports and restarts, finish', () => {
   const services = {
     app: {},
