@@ -468,6 +468,7 @@ export {
 } from './descriptor/steps.js'
 export {
   envFilesVariable,
+  envLiteralsVariable,
   getsImportedValue,
   importRecordPrefix,
   isComposeProgram,

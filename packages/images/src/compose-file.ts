@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, posix, relative, resolve } from 'node:path'
-import { envFilesVariable } from '@instar/core'
+import { envFilesVariable, envLiteralsVariable } from '@instar/core'
 import * as z from 'zod'
 import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findCompose, type ComposeService, type MergedFile } from './compose-tool.js'
@@ -85,15 +85,13 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     return path.includes('$') ? [usual, basename(usual)] : usual
   })
   const services: ReadService[] = []
+  const filesByName = new Map<string, Set<string>>()
   for (const [name, fields] of prepared) {
     const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
     const { environment, ...service } = finish(expanded[name] as ComposeService)
     const files = z.array(envFileSchema).parse(finish(fields['env_file'] ?? []))
-    const env: Record<string, string> = {}
-    for (const { name: key, isRequired } of files.flatMap(namesInEnvFile).sort((a, b) => (a.name < b.name ? -1 : 1)))
-      if (!(key in environment)) env[key] = variables.passed(key, isRequired)
-    Object.assign(env, environment)
-    if (files.length > 0) env[envFilesVariable] = files.map(each => toPublicPath(dirname(file), each.path)).join(':')
+    const { env, sources } = mergeEnvFiles(dirname(file), files, environment, variables)
+    for (const [key, path] of sources) filesByName.set(key, new Set(filesByName.get(key)).add(path))
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
     const secrets = secretsOf(finish(fields['secrets'] ?? []), variables)
     const { aliases = [], ...networks } = assigned.get(name) ?? {}
@@ -104,6 +102,10 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
   hints.push(
     ...overrideHints(paths),
     ...listed(ignored, 'These keys change nothing at peers'),
+    ...listed(
+      [...filesByName].flatMap(([name, files]) => (files.size > 1 ? name : [])),
+      'Services take these names from different env files, but a peer stores ONE value for each, unless its operator sets env.<service>.<name>'
+    ),
     ...listed(skipped, 'These services have `profiles`, and are left out'),
     ...listed(
       variables.fixed,
@@ -121,6 +123,27 @@ export async function readComposeFile(paths: readonly string[], workplace: Workp
     envFiles,
     hints
   }
+}
+
+/** Returns the variables of a service, and the file from which it takes each name that its `environment` lacks. */
+function mergeEnvFiles(
+  project: string,
+  files: ReadonlyArray<z.infer<typeof envFileSchema>>,
+  environment: ComposeService['environment'],
+  variables: Variables
+) {
+  const env: Record<string, string> = {}
+  const names = files
+    .flatMap(file => namesInEnvFile(file).map(each => ({ ...each, path: file.path })))
+    .filter(each => !(each.name in environment))
+  for (const { name, isRequired } of names.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
+    env[name] = variables.passed(name, isRequired)
+  Object.assign(env, environment)
+  if (files.length > 0) {
+    env[envFilesVariable] = files.map(each => toPublicPath(project, each.path)).join(':')
+    env[envLiteralsVariable] = Object.keys(environment).join(':')
+  }
+  return { env, sources: new Map(names.map(each => [each.name, each.path])) }
 }
 
 /** Each secret becomes a value that operators must set. */

@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { flawOfProgram, processesOf, type Program } from '@instar/core'
+import { flawOfProgram, getsImportedValue, processesOf, type Program } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'
@@ -292,6 +292,17 @@ describe('a compose file', needs('docker-compose'), () => {
     const { program } = await (await createProject())(text, undefined, { readyMs: 300_000 })
     const limits = Object.fromEntries(processesOf(program).map(each => [each.name, each.readyMs]))
     expect(limits).toEqual({ web: 300_000, job: 300_000, backend: 300_000, db: 690_000 })
+  })
+
+  it('lets an env file override only the image, and warns of a name in two such files', async () => {
+    const build = await createProject({ 'a.env': 'NAME=a', 'b.env': 'NAME=b', 'both.env': 'TZ=UTC' })
+    const { program, notes } = await build(
+      web(
+        'ports: [80], env_file: [both.env, a.env], environment: [DIR=/data] }, db: { image: ./app, env_file: [both.env, b.env]'
+      )
+    )
+    expect(['MODE', 'DIR'].filter(name => getsImportedValue(program, program, name, '/shop/a.env'))).toEqual(['MODE'])
+    expect(notes).toMatch(/stores ONE value for each.*: NAME\./)
   })
 
   it('lets two services publish the same inner port', async () => {

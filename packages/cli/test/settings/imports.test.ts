@@ -5,7 +5,10 @@ import { container, releasesWith } from './programs.js'
 const values = { DATA_DIR: '/srv', PASSWORD: 'a', MORE: 'b', 'env.web.LOG': 'c' }
 const envFile = '/srv/shop/.env'
 const older = { ...container({}), config: ['PASSWORD'], env: { DATA_DIR: '/data' } }
-const compose = (files: string) => ({ ...older, env: { ...older.env, INSTAR_ENV_FILES: files } })
+const compose = (files: string) => ({
+  ...older,
+  env: { ...older.env, INSTAR_ENV_FILES: files, INSTAR_ENV_LITERALS: 'DATA_DIR' }
+})
 
 test.each([
   ['fills only the declared names without an env_file', [compose('')], ['DATA_DIR', 'MORE']],

@@ -9,6 +9,9 @@ import type { Program } from './program.js'
 /** The variable that lists a service's `env_file`, with colons between the paths. The main service always has it, even if it is empty. */
 export const envFilesVariable = 'INSTAR_ENV_FILES'
 
+/** The variable that lists the names in the `environment` of such a service, in the same form. Its other variables come from its image. */
+export const envLiteralsVariable = 'INSTAR_ENV_LITERALS'
+
 /** The value `<prefix>NAME` holds the path from which `NAME` was imported. No process can have the name `_file`. */
 export const importRecordPrefix = 'env._file.'
 
@@ -30,13 +33,14 @@ export function listsEnvFiles(program: WithEnvFiles): boolean {
 }
 
 /**
- * Whether a service gets an imported value that its release does not declare. Such a value never overrides one of the release.
+ * Whether a service gets an imported value that its release does not declare. Such a value overrides the image, but not the compose file.
  *
  * @param path the absolute path of the operator's file. It stands for the longest `env_file` with which it ends
  */
 export function getsImportedValue(program: WithEnvFiles, process: WithEnv, name: string, path: string): boolean {
-  if (Object.hasOwn(process.env ?? {}, name)) return false
-  if (!listsEnvFiles(program)) return true
+  const { env = {} } = process
+  if (!listsEnvFiles(program)) return !Object.hasOwn(env, name)
+  if (env[envLiteralsVariable]?.split(':').includes(name) === true) return false
   const [file] = [program, ...Object.values(program.processes ?? {})]
     .flatMap(envFilesOf)
     .filter(each => path.endsWith(`/${each}`))

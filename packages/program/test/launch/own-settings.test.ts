@@ -36,7 +36,12 @@ describe('a value from a .env file', () => {
       { ...listing('.env'), processes: { db: { run: ['db'], ...listing('db/.env') } } },
       false
     ],
-    ['overrides no literal value', { env: { ...listing('.env').env, DIR: '/data' } }, false],
+    [
+      'overrides no literal value',
+      { env: { ...listing('.env').env, DIR: '/data', INSTAR_ENV_LITERALS: 'DIR' } },
+      false
+    ],
+    ["overrides a variable of its service's image", { env: { ...listing('.env').env, DIR: '/data' } }, true],
     ['goes only where the authors use it, if they declare it', { ...listing('.env'), config: ['DIR'] }, false],
     ['reaches each service of a release that lists no env_file', {}, true],
     ['overrides a variable of a single image', { name: undefined, env: { DIR: '/data' } }, true]
