@@ -149,9 +149,11 @@ export class FolderVolumes {
     })
   }
 
-  /** Lists the files that rollbacks have set aside, in all volumes. */
+  /** Lists the files that rollbacks have set aside, in all volumes. The roots of images come last, because they seldom hold data. */
   listSetAside(): SetAside[] {
-    return this.#names().flatMap(name => listSetAside(storeOf(this.#realOf(name))))
+    return this.#names()
+      .sort((a, b) => Number(isRoot(a)) - Number(isRoot(b)))
+      .flatMap(name => listSetAside(storeOf(this.#realOf(name))))
   }
 
   /** Validates the folders of a program, and changes nothing. */
