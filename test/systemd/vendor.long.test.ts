@@ -87,7 +87,12 @@ async function writeShop(home: string, release: string): Promise<string> {
   const path = join(home, `shop-${release}.tar`)
   await writeImage(path, {
     layers: [busybox(), { start, 'www/': {}, ...(release === '1.2' && { ...node(), 'udp.js': udp }) }],
-    config: { Cmd: ['/start'], ExposedPorts: { '80/tcp': {} }, Volumes: { '/data': {} } }
+    config: {
+      Cmd: ['/start'],
+      ExposedPorts: { '80/tcp': {} },
+      Volumes: { '/data': {} },
+      Healthcheck: { Test: ['CMD', 'pidof', 'httpd'] }
+    }
   })
   return path
 }
