@@ -62,7 +62,7 @@ report() {
   words=$(verdict) || failed+=(verdict)
   [[ $code = 0 || ${#failed[@]} -gt 0 ]] || failed+=("exit code $code")
   # Repeat the failed tests, because a CI server may show only the end of the output.
-  sed 's/\x1b\[[0-9;]*m//g' "$log" | grep -A 3 -E '^ FAIL |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 30 || true
+  sed 's/\x1b\[[0-9;]*m//g; /^$/d' "$log" | grep -A 7 -E '^ FAIL |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 30 || true
   rm "$log"
   echo "--- $([ ${#failed[@]} = 0 ] && echo 'all passed' || echo "failed: ${failed[*]}"), after $SECONDS s of $seconds_max"
   printf -- '---   %s\n' "${steps[@]}"
