@@ -11,7 +11,12 @@ export interface StateRehearsal extends Omit<RehearsedPlans, 'stateVersion'> {
 
 /** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
 export interface StateRehearsalProgress {
-  readonly stage: 'copying' | 'rehearsing' | 'replaying recent requests' | 'rehearsing old → new → old'
+  readonly stage:
+    | 'copying'
+    | 'counting the data'
+    | 'rehearsing'
+    | 'replaying recent requests'
+    | 'rehearsing old → new → old'
   readonly done?: number
   readonly total?: number
 }

@@ -1,3 +1,4 @@
+import type { CountOrder } from '../health/data-count.js'
 import type { AnnouncementContent } from '../announcement/announcement.js'
 import type { Program } from '../descriptor/program.js'
 import type { Schedule } from '../descriptor/schedule.js'
@@ -44,6 +45,8 @@ export type Effect =
       readonly roundTrip?: RoundTripPlans
       /** Set if the rehearsal also replays recent reads or stored entries. */
       readonly replays?: true
+      /** Set if the rehearsal also counts the data. */
+      readonly counts?: CountOrder
       /** Set if the rehearsal only replays a sample of the entries. */
       readonly isSample?: true
     }

@@ -1,4 +1,5 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
+import type { DataCount } from '../health/data-count.js'
 import type { InconclusiveRehearsal } from '../health/inconclusive.js'
 import type { Replay } from '../health/replay.js'
 
@@ -35,6 +36,8 @@ export interface RehearsedState {
   readonly roundTrip?: RoundTrip
   /** Absent if the core has not asked for a replay, or if the rehearsal was skipped. */
   readonly replay?: Replay
+  /** Absent if the core has not asked for a count, if the rehearsal was skipped, or if a class keeps its state. */
+  readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
   /** Why it will not, although the authors allow that. */

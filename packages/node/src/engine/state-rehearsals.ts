@@ -166,7 +166,7 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       wasKilled: wasKilled(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
+  const { roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
@@ -174,7 +174,7 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
     ok: true,
     rehearsed: {
       ...rehearsed,
-      ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
+      ...defined({ roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
     }
   }
 }

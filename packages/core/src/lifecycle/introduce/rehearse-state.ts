@@ -20,6 +20,7 @@ import { isLooping } from '../../hosting/supervise.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import type { CountOrder } from '../../health/data-count.js'
 import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
@@ -129,6 +130,8 @@ export interface RehearsedPlans {
   readonly roundTrip?: RoundTripPlans
   /** Set if the rehearsal also replays recent reads or stored entries. */
   readonly replays?: true
+  /** Set if the rehearsal also counts the data. */
+  readonly counts?: CountOrder
   /** Set if the rehearsal only replays a sample of the entries. */
   readonly isSample?: true
   readonly stateVersion: number
@@ -174,7 +177,7 @@ export function rehearsalPlan(
   const replays = whyNoReplay(state, version) === undefined || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,
-    ...defined({ back, roundTrip, replays }),
+    ...defined({ back, roundTrip, replays, counts: { declared: [] } }),
     stateVersion: host.stateVersion
   }
 }

@@ -1,4 +1,4 @@
-import { inconclusiveRehearsals, differenceKinds } from '@instar/core'
+import { inconclusiveRehearsals, differenceKinds, lossKinds } from '@instar/core'
 import * as z from 'zod'
 
 const differenceSchema = z.object({
@@ -22,6 +22,26 @@ export const replaySchema = z
     isAccepted: z.literal(true).optional().describe('Set if an approval or a resume has accepted a caught release.')
   })
   .describe('The replay of recent reads on a copy of the state, at the running release and at the new one.')
+
+const amount = z.int().min(0)
+
+const lossSchema = z.object({
+  kind: z.enum(lossKinds),
+  name: z
+    .string()
+    .describe('The name under which the authors can declare the loss, such as `comments` or `data/uploads`.'),
+  before: amount.describe('The number of entries, rows, files or filled cells. For a database, the number of bytes.'),
+  after: amount,
+  acceptedBy: z.enum(['authors', 'operator']).optional().describe('Set if the loss does not stop the release.')
+})
+
+export const countSchema = z
+  .object({
+    counted: z.object({ tables: amount, rows: amount, files: amount, entries: amount }).partial(),
+    gaps: z.array(z.string()).readonly().describe('The parts of the data that were not counted, with the causes.'),
+    losses: z.array(lossSchema).readonly().describe('The worst first.')
+  })
+  .describe('The count of the data on a copy, before and after the migration.')
 
 const roundTripSchema = z
   .object({

@@ -1,7 +1,7 @@
 import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
-import { overlapFields, programTestFields, replaySchema } from './rehearsal.js'
+import { countSchema, overlapFields, programTestFields, replaySchema } from './rehearsal.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -57,6 +57,7 @@ export const rehearsalSchema = z.object({
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
   ...programTestFields,
   replay: replaySchema.optional(),
+  count: countSchema.optional(),
   ...overlapFields,
   unread: z
     .array(z.string())

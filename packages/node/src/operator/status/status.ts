@@ -247,7 +247,13 @@ function stepsShown(state: Readonly<PeerState>): Pick<PeerStatus, 'steps' | 'ext
     : defined({ steps, extraSteps: state.announced && extraStepsOf(state.log, state.announced) })
 }
 
-function rehearsedShown({ atMs, stateVersion, replay: _, ...rest }: RehearsedState): VersionStatus['rehearsed'] {
+function rehearsedShown({
+  atMs,
+  stateVersion,
+  replay: _,
+  count: __,
+  ...rest
+}: RehearsedState): VersionStatus['rehearsed'] {
   return { at: new Date(atMs).toISOString(), onVersion: stateVersion, ...rest }
 }
 
