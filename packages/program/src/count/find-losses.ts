@@ -1,11 +1,209 @@
-import type { CountOrder, DataCount } from '@instar/core'
-import type { Inventory } from './inventory.js'
+// The rules of the count (docs/concepts/health.md#the-count). Good releases rename, split and drop tables and columns, and move files.
+// So data is lost only if it shrinks under its old name, or if the total shrinks too:
+//
+// 1. A table or column keeps its name, and loses a tenth of its rows or filled cells.
+// 2. Ten or more cells of a column varied, and are now all equal.
+// 3. A new database has an old table's name, with a tenth fewer rows.
+// 4. A folder of three or more files loses a tenth of them, and they appear in no other folder.
+// 5. All tables together lose half their rows.
 
-/** Compares the data before a migration with the data after it. */
-export function compareInventories(before: Inventory, after: Inventory, order: CountOrder): DataCount {
+import { posix } from 'node:path'
+import { isDeclaredLoss, lossKinds, toOneLine, type CountOrder, type DataCount, type Loss } from '@instar/core'
+import { isTransient, type Gap, type Inventory, type TableInventory } from './inventory.js'
+
+interface Table extends TableInventory {
+  readonly database: string
+}
+
+/** A table before the migration, and the table that has its name afterwards. */
+interface Pair {
+  readonly old: Table
+  readonly next: Table
+}
+
+type Folders = ReadonlyArray<readonly [path: string, files: number]>
+
+/** The journal and the status have the result, so its size is limited. */
+const limits = { losses: 200, gaps: 10, characters: 200 }
+
+/** Compares the data before a migration with the data after it. Undeclared losses come first, and the largest first within a kind. */
+export function compareInventories(before: Inventory, after: Inventory, { declared }: CountOrder): DataCount {
+  const gaps = [...before.gaps, ...after.gaps]
+  const isDeclared = (name: string): boolean => isDeclaredLoss(declared, toShown(name))
+  const [tables, folders] = [listTables(before, gaps), listFolders(before, gaps)]
+  // Declared losses get a comparison of their own, so that they neither cause nor hide another loss.
+  const ofFolders = [false, true].flatMap(side => {
+    const select = (all: Folders) => all.filter(([path]) => isDeclared(path) === side)
+    return findLostFiles(select(folders), select(listFolders(after, gaps)))
+  })
+  const ofTables = findLostRows(tables, listTables(after, gaps), isDeclared, hasUncountedNewcomer(before, after))
+  const rank = (loss: Loss): number => lossKinds.indexOf(loss.kind) + (isDeclared(loss.name) ? lossKinds.length : 0)
   return {
-    counted: {},
-    gaps: [...before.gaps, ...after.gaps].map(each => each.cause).concat(order.declared),
-    losses: []
+    counted: { tables: tables.length, rows: sumRows(tables), files: sum(folders.map(([, files]) => files)) },
+    gaps: describeGaps(gaps),
+    losses: mergeByName([...ofTables, ...ofFolders])
+      .sort((a, b) => rank(a) - rank(b) || b.before - a.before)
+      .slice(0, limits.losses)
   }
+}
+
+function listTables({ databases }: Inventory, gaps: readonly Gap[]): Table[] {
+  return databases
+    .flatMap(({ name, tables }) => tables.map(table => ({ ...table, database: name })))
+    .filter(table => !isTransient(toPath(table)) && !isInGap(toPath(table), gaps))
+}
+
+function listFolders({ folders }: Inventory, gaps: readonly Gap[]): Folders {
+  return [...folders].filter(([path]) => !isInGap(path, gaps))
+}
+
+function isInGap(path: string, gaps: readonly Gap[]): boolean {
+  return gaps.some(({ name }) => name === '' || path === name || path.startsWith(`${name}/`))
+}
+
+/** Whether rows may have moved to a table or database that only one of the two counts has read. */
+function hasUncountedNewcomer(before: Inventory, after: Inventory): boolean {
+  const known = [...listTables(before, []).map(toPath), ...before.gaps.map(each => each.name)]
+  return after.gaps.some(gap => !known.some(path => isInGap(path, [gap])))
+}
+
+function findLostRows(
+  before: readonly Table[],
+  after: readonly Table[],
+  isDeclared: (name: string) => boolean,
+  isTotalUnknown: boolean
+): Loss[] {
+  const { pairs, gone, added } = pairTables(before, after)
+  const moved = findMovedTables(pairs, gone, added)
+  const shrunk = pairs.flatMap(pair => (moved.has(pair.old) ? [] : compareTables(pair, added)))
+  // Rule 5 names the tables that are gone, because rule 1 names the others.
+  const total = (tables: readonly Table[]): number => sumRows(tables.filter(each => !isDeclared(each.name)))
+  const isHalved = !isTotalUnknown && 2 * total(after) <= total(before)
+  const dropped = gone.filter(each => each.rows > 0 && !moved.has(each) && (isHalved || isDeclared(each.name)))
+  return [...shrunk, ...dropped.map(({ name, rows }): Loss => ({ kind: 'rows', name, before: rows, after: 0 }))]
+}
+
+/** Finds the predecessor of each table. `gone` has no successor, and `added` has a name that no table had before. */
+function pairTables(before: readonly Table[], after: readonly Table[]) {
+  const databases = new Set(before.map(each => each.database))
+  const byName = Map.groupBy(before, each => each.name.toLowerCase())
+  const pairs = after.flatMap((next): Pair[] => {
+    const namesakes = byName.get(next.name.toLowerCase()) ?? []
+    if (databases.has(next.database)) {
+      const candidates = namesakes.filter(each => each.database === next.database)
+      const old = candidates.find(each => each.name === next.name) ?? candidates[0]
+      return old === undefined ? [] : [{ old, next }]
+    }
+    // Rule 3. Many databases can have one schema, such as one for each tenant. Their cells then cannot be matched.
+    const [old] = namesakes.toSorted((a, b) => a.rows - b.rows)
+    return old === undefined ? [] : [{ old, next: namesakes.length === 1 ? next : { ...next, columns: [] } }]
+  })
+  const paired = new Set(pairs.map(each => each.old))
+  const added = after.filter(each => !byName.has(each.name.toLowerCase()))
+  return { pairs, gone: before.filter(each => !paired.has(each)), added }
+}
+
+/** Returns the old tables whose missing rows are exactly those of one added table, or of all together. An added table explains one move. */
+function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: readonly Table[]): Set<Table> {
+  const unclaimed = added.map(each => each.rows)
+  const claim = (rows: number): boolean => {
+    const at = unclaimed.indexOf(rows)
+    if (at !== -1) unclaimed.splice(at, 1)
+    else if (sum(unclaimed) === rows) unclaimed.length = 0
+    else return false
+    return true
+  }
+  const renamed = gone.filter(each => claim(each.rows))
+  const split = pairs.filter(({ old, next }) => old.rows > next.rows && claim(old.rows - next.rows))
+  // Rows that become tombstones lose their children. If the whole table has moved, a cascade has emptied the children by mistake.
+  const pruned = new Set(split.filter(each => each.next.rows > 0).map(each => each.old))
+  for (const { database, name } of pruned)
+    for (const { old } of pairs) if (old.database === database && old.parents.includes(name)) pruned.add(old)
+  return new Set([...renamed, ...split.map(each => each.old), ...pruned])
+}
+
+/** Applies rules 1 and 2. */
+function compareTables({ old, next }: Pair, added: readonly Table[]): Loss[] {
+  if (losesTenth(old.rows, next.rows)) return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows }]
+  return old.columns.flatMap(({ name, filled, varies }): Loss[] => {
+    const findColumn = (table: Table) => table.columns.find(each => each.name === name)
+    const column = findColumn(next)
+    if (column === undefined) return []
+    const found = { name: `${old.name}.${name}`, before: filled, after: column.filled }
+    if (!losesTenth(filled, column.filled))
+      return filled >= 10 && varies && !column.varies ? [{ kind: 'variety', ...found }] : []
+    const isSplitOff = added.some(each => findColumn(each)?.filled === filled - column.filled)
+    return isSplitOff ? [] : [{ kind: 'cells', ...found }]
+  })
+}
+
+/** A loss in more subfolders than this gets the name of their parent. Their own names are often hashes, which differ between peers. */
+const subfoldersMax = 3
+
+/** Applies rule 4. A folder includes its subfolders, and a loss gets the narrowest names that explain it. */
+function findLostFiles(oldFolders: Folders, nextFolders: Folders): Loss[] {
+  const [old, next] = [sumSubfolders(oldFolders), sumSubfolders(nextFolders)]
+  const missing = (old.get('.') ?? 0) - (next.get('.') ?? 0)
+  if (missing <= 0) return []
+  const isLost = (before: number, after: number) => before >= 3 && losesTenth(before, Math.max(after, before - missing))
+  const children = Map.groupBy(old.keys(), path => (path === '.' ? '' : posix.dirname(path)))
+  const searchBelow = (parent: string): Loss[] =>
+    (children.get(parent) ?? []).flatMap((name): Loss[] => {
+      const [before = 0, after = 0] = [old.get(name), next.get(name)]
+      const inner = searchBelow(name)
+      const isRestLost = isLost(
+        before - sum(inner.map(each => each.before)),
+        after - sum(inner.map(each => each.after))
+      )
+      const isOwn = isLost(before, after) && (isRestLost || inner.length > subfoldersMax)
+      return isOwn ? [{ kind: 'files', name, before, after }] : inner
+    })
+  return searchBelow('.')
+}
+
+/** Returns the number of files in and below each folder. The path `.` has the total. */
+function sumSubfolders(folders: Folders): Map<string, number> {
+  const totals = new Map<string, number>()
+  for (const [folder, files] of folders)
+    for (let [path, child] = [folder, '']; path !== child; [path, child] = [posix.dirname(path), path])
+      totals.set(path, (totals.get(path) ?? 0) + files)
+  return totals
+}
+
+/** Tables with one name in several databases make one loss. */
+function mergeByName(losses: readonly Loss[]): Loss[] {
+  const merged = new Map<string, Loss>()
+  for (const loss of losses) {
+    const [kind, name] = [loss.kind, toShown(loss.name)]
+    const { before = 0, after = 0 } = merged.get(`${kind} ${name}`) ?? {}
+    merged.set(`${kind} ${name}`, { kind, name, before: before + loss.before, after: after + loss.after })
+  }
+  return [...merged.values()]
+}
+
+function describeGaps(gaps: readonly Gap[]): string[] {
+  const clauses = gaps.map(({ name, cause }) => `${toShown(name) || 'the data'} was not counted, because ${cause}`)
+  const distinct = [...new Set(clauses)]
+  const more = distinct.length - limits.gaps
+  return more > 1 ? [...distinct.slice(0, limits.gaps), `${more} further parts were not counted`] : distinct
+}
+
+function toShown(name: string): string {
+  return toOneLine(name).slice(0, limits.characters)
+}
+
+function toPath({ database, name }: Table): string {
+  return `${database}/${name}`
+}
+
+function losesTenth(before: number, after: number): boolean {
+  return before > 0 && 10 * (before - after) >= before
+}
+
+function sumRows(tables: readonly Table[]): number {
+  return sum(tables.map(each => each.rows))
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, each) => total + each, 0)
 }
