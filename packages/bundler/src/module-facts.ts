@@ -1,6 +1,7 @@
 import {
   defined,
   flawOfHealth,
+  validateDrops,
   losesLengthMax,
   type Capability,
   type Health,
@@ -56,6 +57,8 @@ export interface ModuleFacts {
   readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */
   readonly health?: Health
+  /** The data that the transform removes on purpose. */
+  readonly drops?: readonly string[]
   /**
    * Whether the new object can also answer calls to the old version (§6). True if the upgrade has no simulation objects and {@link
    * compareContracts} finds no difference between the contracts.
@@ -126,6 +129,7 @@ export function factsOf(exported: unknown): ModuleFacts {
     ...reverseOf(upgrade),
     ...(usesDerivation(upgrade) && { uses: ['derivation'] }),
     ...healthOf(upgrade),
+    ...inspectDrops(upgrade),
     ...defined({ refusable: upgrade.derivation?.refusable }),
     state: stateOf(to),
     compatible:
@@ -186,6 +190,13 @@ function reverseOf({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleFac
       `its reverse transform has to state what it loses (\`loses\`), in at most ${losesLengthMax} characters`
     )
   return { reverse: { loses } }
+}
+
+function inspectDrops({ drops }: Partial<UpgradeDefinition>): Pick<ModuleFacts, 'drops'> {
+  if (drops === undefined) return {}
+  const flaw = validateDrops(drops)
+  if (flaw !== undefined) throw new TypeError(`its list \`drops\` is not valid: ${flaw}`)
+  return { drops }
 }
 
 /** Validates the health policy at build time, so that mistakes are found before the trial (§15). */

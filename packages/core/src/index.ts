@@ -313,7 +313,18 @@ export {
 } from './health/inconclusive.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf, whyInconclusive } from './hosting/judged-version.js'
 export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
-export { isDeclaredLoss, lossKinds, type CountOrder, type DataCount, type Loss } from './health/data-count.js'
+export {
+  describeCounted,
+  describeLoss,
+  isDeclaredLoss,
+  listOpenLosses,
+  lossKinds,
+  validateDrops,
+  type CountOrder,
+  type DataCount,
+  type Loss
+} from './health/data-count.js'
+export { lastCountOf, listDeclaredDrops } from './state/counts.js'
 export { lastReplayOf } from './state/replays.js'
 export type { CallFigures, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'

@@ -54,6 +54,7 @@ export type ReasonCode =
   | 'slowness'
   | 'failingRoute'
   | 'replay'
+  | 'loss'
   | 'trialTimeout'
   | 'firstStart'
   | 'interrupted'

@@ -121,7 +121,9 @@ export interface SimulationOptions {
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
     /** Returns why a rehearsal that has not failed could not test the program. */
-    readonly untested?: (peer: SimulatedPeer) => Pick<RehearsedState, 'skipped' | 'doubt' | 'replay'> | undefined
+    readonly untested?: (
+      peer: SimulatedPeer
+    ) => Pick<RehearsedState, 'skipped' | 'doubt' | 'replay' | 'count'> | undefined
     /** Gives every class a `readEntry` function. */
     readonly hasReadEntry?: true
     /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */

@@ -37,7 +37,7 @@ export function addHalt(program: Command): void {
 export function addResume(program: Command): void {
   addOrder(program, 'resume', resumeHere)
     .description(
-      'Continues a roll-out that is halted, or paused after a failure or an inconclusive result. The peers at which the version has failed try it again, but no longer hold up the others. It also accepts, at all peers, what a replay has caught or catches later, and single routes that fail in a trial.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
+      'Continues a roll-out that is halted, or paused after a failure or an inconclusive result. The peers at which the version has failed try it again, but no longer hold up the others. It also accepts, at all peers, what a replay has caught or catches later, and single routes that fail in a trial. It accepts no loss of data: a peer that has counted one still waits, and the others go on.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
     )
     .examples('instar resume 3 --reason "it was the disk" --keys ./keys', 'instar resume --local 3')
 }

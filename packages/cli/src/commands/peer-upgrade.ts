@@ -11,7 +11,7 @@ import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { approvalText, replayLines } from '../output/status-text.js'
+import { approvalText, countLines, replayLines } from '../output/status-text.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
   for (const add of [addPeerApprove, addPeerRehearse, addPeerRetire]) add(peer)
@@ -23,7 +23,7 @@ function addPeerApprove(peer: Command): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer, and shows its title, notes, pause and rollback. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is inconclusive, its replay has caught it, or failures or inconclusive results at other peers have paused the roll-out, the approval lets this peer upgrade anyway. If possible, the peer skips earlier versions that are held, inconclusive or stopped by "ask". The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
+      'Approves an upgrade on this peer, and shows its title, notes, pause and rollback. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is inconclusive, its replay has caught it, or failures or inconclusive results at other peers have paused the roll-out, the approval lets this peer upgrade anyway. If the rehearsal has counted a loss of data, the command lists it, and accepts only that loss. If possible, the peer skips earlier versions that are held, inconclusive or stopped by "ask". The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
@@ -40,7 +40,8 @@ function addPeerApprove(peer: Command): void {
       const { approval } = shown ?? {}
       if (shown !== undefined && approval !== undefined) {
         io.line(approvalText(shown))
-        if (asks && io.canAsk && !io.isJson) await confirm(`Approve version ${version}?`, options, io)
+        if ((asks || shown.losesData) && io.canAsk && !io.isJson)
+          await confirm(`Approve version ${version}?`, options, io)
       }
       await withPeer(options, io, async client => {
         await (isDry
@@ -84,7 +85,7 @@ function addPeerRehearse(peer: Command): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. For a program, it replays recent requests. For a class, it passes every entry to the new readEntry. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. It counts the data before and after. For a program, it replays recent requests. For a class, it passes every entry to the new readEntry. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
     )
     .without('--timeout')
     .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')
@@ -168,6 +169,7 @@ function reportText(report: RehearsalReport): Lines {
     ...(report.back === undefined ? [] : [backText(report.back)]),
     ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
     ...(report.replay === undefined ? [] : replayLines('  replay              ', report.replay)),
+    ...(report.count === undefined ? [] : countLines('  count               ', report.count)),
     `  took                ${durationWords(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]

@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } from '@instar/core'
+import { defined, flawOfHealth, validateDrops, type Health, type Needs, type ClassUpgrade } from '@instar/core'
 import { otherSteps, type NamedSourceVersion, type RepairOptions, type UpgradeTerms } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
@@ -50,6 +50,11 @@ export function addUpgradeOptions(command: Command): Command {
       `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; "replay:off" skips the replay of recent requests or stored entries; with "off", crashes and errors do not stop the version`,
       parseHealth
     )
+    .option(
+      '--drops <name>',
+      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with one beginning (stats_*); any other loss stops the release before its switch; may be repeated',
+      parseDrop
+    )
     .duration(
       '--probation <duration>',
       'how long a peer watches a newly loaded future simulation object before it serves the version and the next wave loads it; with 0s, all peers load it at once',
@@ -85,7 +90,7 @@ export function addUpgradeOptions(command: Command): Command {
 /** The rarer options of a release, under their headings in `--help --all`. */
 const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
-  'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
+  'Health and data:': ['health', 'drops', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'reads', 'from', 'ends', 'retire-after', 'retire-by'],
   'Programs:': [
     'had',
@@ -157,6 +162,13 @@ function parseSourceVersion(text: string): NamedSourceVersion {
   if (at < 1 || at === text.length - 1)
     throw new InvalidArgumentError('The value must name a version and a module: 2=./from-two.ts.')
   return { version: parseVersion(text.slice(0, at)), entry: text.slice(at + 1) }
+}
+
+function parseDrop(name: string, earlier: readonly string[] = []): string[] {
+  const drops = [...earlier, name]
+  const flaw = validateDrops(drops)
+  if (flaw !== undefined) throw new InvalidArgumentError(`This name is not valid: ${flaw}.`)
+  return drops
 }
 
 /** The parser for each field of a health policy (§15), by the field's name on the command line. */

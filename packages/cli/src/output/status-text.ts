@@ -12,6 +12,9 @@ import {
   stateOf,
   toOneLine,
   type Phase,
+  describeCounted,
+  describeLoss,
+  type DataCount,
   type Replay,
   type VersionState
 } from '@instar/core'
@@ -112,6 +115,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
       : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
     ...(status.replay === undefined ? [] : replayLines(`replay   v${status.replay.version}: `, status.replay)),
+    ...(status.count === undefined ? [] : countLines(`count    v${status.count.version}: `, status.count)),
     ...(hasService(status)
       ? [
           `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
@@ -436,7 +440,7 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
     ...(more > 0 ? [`            and more: instar peer approve ${version} --dry-run`] : []),
     ...(includes === undefined ? [] : [`  includes  ${includes}`]),
     ...(skips === undefined ? [] : [`  skips     version ${skips.join(', ')}`]),
-    ...(loss === undefined ? [] : [`  LOSS      ${loss}`]),
+    ...(loss?.split('\n') ?? []).map(each => `  LOSS      ${each}`),
     ...warnings.map(each => `  WARNING   ${each}`),
     `  pause     ${pause}`,
     `  rollback  ${back}`
@@ -465,4 +469,20 @@ export function replayLines(
     ? `${reads} stored ${reads === 1 ? 'entry' : 'entries'}`
     : `${reads} of ${plural(sampled, 'recent read')}`
   return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line)]
+}
+
+const lossMarks = { authors: 'declared by the authors', operator: 'approved' }
+
+/** Describes a count: one line that begins with `label`, and below it one line for each loss and each gap. */
+export function countLines(label: string, count: DataCount): string[] {
+  const { losses, gaps } = count
+  const lines = losses
+    .slice(0, differencesMax)
+    .map(each => `${describeLoss(each)} (${each.acceptedBy === undefined ? 'caught' : lossMarks[each.acceptedBy]})`)
+  if (losses.length > differencesMax) lines.push(`and ${losses.length - differencesMax} more (--json)`)
+  const found = losses.length === 0 ? 'no loss' : `${losses.length} ${losses.length === 1 ? 'loss' : 'losses'}:`
+  const hasResult = losses.length > 0 || Object.values(count.counted).some(Boolean)
+  const result = hasResult ? [`counted ${describeCounted(count)}, and found ${found}`] : []
+  const [first = 'there was no data to count', ...rest] = [...result, ...lines, ...gaps]
+  return [label + first, ...rest.map(line => ' '.repeat(label.length) + line)]
 }

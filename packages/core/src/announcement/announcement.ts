@@ -59,7 +59,7 @@ const progressSchema = z.object({
   phase: z.enum(phases),
   /** Set if the version has failed, although its phase does not say so: the peer still runs it, or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
-  /** Set if a replay has caught the version before its switch. That counts as an inconclusive trial. */
+  /** Set if a replay or a count has caught the version before its switch. That counts as an inconclusive trial. */
   isCaught: z.literal(true).optional(),
   /** For a failure or an inconclusive result: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
@@ -78,6 +78,8 @@ const pendingSchema = progressSchema.extend({
   failsCalls: z.literal(true).optional(),
   /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
   isBlocked: z.literal(true).optional(),
+  /** Set if the count has found a loss. No resume accepts that, so this field outlasts `isCaught`. */
+  losesData: z.literal(true).optional(),
   /** Set if the peer has skipped the rehearsal. It is only for display. */
   isUnrehearsed: z.literal(true).optional(),
   /** The kind of the wait, if it needs a person; see `ProblemCode`. */
@@ -256,6 +258,7 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
     pausedByOf(progress),
     progress.needs,
     progress.isCaught,
+    progress.losesData,
     progress.doubt !== undefined
   ]
 }

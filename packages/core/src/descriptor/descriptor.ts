@@ -16,6 +16,7 @@ import {
   channelName
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
+import { dropsSchema } from '../health/data-count.js'
 import { healthSchema } from '../health/policy.js'
 import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
 import { capabilities, isAtLeast, runtimePattern } from './runtime.js'
@@ -148,6 +149,8 @@ const classUpgradeSchema = z.strictObject({
   back: z.enum(['exact', 'transform', 'copy', 'none']),
   /** What the reverse transform loses, described by the author (R22). Only with `back: 'transform'`. */
   loses: z.string().min(1).max(losesLengthMax).optional(),
+  /** The data that the upgrade removes on purpose, by name. Any other loss stops the release before its switch (R28). */
+  drops: dropsSchema.optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: durationUpTo(1),

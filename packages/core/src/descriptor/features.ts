@@ -24,6 +24,7 @@ export const features: readonly Feature[] = [
   { field: 'classes.program.image.mounts.*.subpath', since: '0.5.0' },
   { field: 'classes.program.processes.*.image.mounts.*.subpath', since: '0.5.0' },
   { field: 'classes.adds', since: '0.5.0' },
+  { field: 'classes.drops', since: '0.5.0' },
   { field: 'classes.uses', since: '0.5.0' },
   ...['networks', 'internal', 'droppedCapabilities', 'readOnly', 'limits'].flatMap(name => [
     { field: `classes.program.image.container.${name}`, since: '0.5.0' },

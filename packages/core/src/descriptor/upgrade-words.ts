@@ -14,6 +14,8 @@ export interface UpgradeWords {
   readonly after: string
   /** How the new state is created, and how long calls wait for it. */
   readonly state: string
+  /** The data that the upgrade removes on purpose (R28). */
+  readonly drops?: string
   /** Which data a rollback keeps, and which data it loses (R22). */
   readonly back: string
   /** What makes a trial succeed or fail (§15). */
@@ -42,6 +44,7 @@ export function upgradeWords(
     | 'durability'
     | 'back'
     | 'loses'
+    | 'drops'
     | 'stableMs'
     | 'health'
     | 'program'
@@ -62,6 +65,7 @@ export function upgradeWords(
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     ...(adds !== undefined && extensionWords(adds, names)),
     state: overlapWords(upgrade, names.new) ?? `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
+    ...(upgrade.drops && { drops: `DROPS DATA: peers accept any loss in ${upgrade.drops.join(', ')}` }),
     back:
       overlapBackWords(upgrade) ??
       (loses === undefined ? rollback + condition + queued : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,

@@ -177,7 +177,7 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
     if (progress === undefined || !reportsTrouble(progress)) return 'none'
     // A version has no code that could fail at a class that it does not change.
     if (termsAt(log, objectsAs, version) === undefined) return 'none'
-    // The resume will also reach a peer that has caught the version. That peer then upgrades, so it must stay in its wave.
+    // The resume will also reach a peer that has caught the version. It stays in its wave until it upgrades or says that it is blocked.
     if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inconclusive'

@@ -22,7 +22,7 @@ export type WaveOrder = ReadonlyArray<
  * - `late`: the others pass the peer over, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inconclusive`: the peer is live, its trial is inconclusive or its replay has caught the version, and no peer has passed with real calls.
+ * - `inconclusive`: the peer is live, its trial is inconclusive or its rehearsal has caught the version, and no peer has passed with real calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */

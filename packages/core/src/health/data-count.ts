@@ -1,6 +1,10 @@
 // A rehearsal counts the data on its copy, before and after the migration (docs/concepts/health.md#the-count). This file has the result.
 // Names and numbers reveal what a peer stores, so other peers learn only the kind of a loss.
 
+import * as z from 'zod'
+import type { Reason } from '../reason.js'
+import { sizeWords } from '../words.js'
+
 /** The ways in which a release can lose data, the worst first, with the words for other peers. */
 const lossWords = {
   database: 'an image leaves a database behind',
@@ -44,7 +48,68 @@ export interface CountOrder {
   readonly declared: readonly string[]
 }
 
-/** Whether one of the `declared` names covers the loss with this name. */
+/** The names of the data that a release drops on purpose. A lone `*` is refused, because it would accept losses that no person has seen. */
+export const dropsSchema = z
+  .array(z.string().regex(/^[^*\p{Cc}]{1,200}\*?$/u))
+  .min(1)
+  .max(200)
+
+/** Returns a clause that says what is wrong with an author's `drops`, or undefined if they are valid. */
+export function validateDrops(drops: unknown): string | undefined {
+  if (dropsSchema.safeParse(drops).success) return undefined
+  return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
+}
+
+/** Whether one of the `declared` names covers a loss. A table covers its columns, a folder its subfolders, and a final `*` any rest. */
 export function isDeclaredLoss(declared: readonly string[], name: string): boolean {
-  return declared.includes(name)
+  const whole = name + (name.includes('/') ? '/' : '.')
+  return declared.some(each =>
+    whole.startsWith(each.endsWith('*') ? each.slice(0, -1) : each.replace(/\/$/, '') + whole.slice(-1))
+  )
+}
+
+/** Marks the losses that the authors have declared. */
+export function markAccepted(count: DataCount, declared: readonly string[]): DataCount {
+  const mark = (loss: Loss): Loss => (isDeclaredLoss(declared, loss.name) ? { ...loss, acceptedBy: 'authors' } : loss)
+  return { ...count, losses: count.losses.map(mark) }
+}
+
+/** Lists the losses that stop the release. */
+export function listOpenLosses(count: DataCount | undefined): Loss[] {
+  return count?.losses.filter(each => each.acceptedBy === undefined) ?? []
+}
+
+const shownMax = 3
+
+/** Puts losses into one clause. Undefined if there are none. */
+export function describeLosses(losses: readonly Loss[]): Reason | undefined {
+  if (losses.length === 0) return undefined
+  const kinds = new Set(losses.map(each => lossWords[each.kind]))
+  const more = losses.length > shownMax ? [`and ${losses.length - shownMax} more`] : []
+  const details = [...losses.slice(0, shownMax).map(describeLoss), ...more]
+  const lead = 'it loses data on a copy'
+  return { code: 'loss', words: `${lead} (${[...kinds].join('; ')})`, withOutput: `${lead} (${details.join('; ')})` }
+}
+
+/** Returns a text such as `comments: 1,204 rows before, 0 after`. */
+export function describeLoss({ kind, name, before, after }: Loss): string {
+  if (kind === 'database') return `${name}: a database of ${sizeWords(before)} stays behind with the old image`
+  if (kind === 'variety') return `${name}: ${describeAmount(before, 'cells')} varied before, and are all equal after`
+  return `${name}: ${describeAmount(before, kind)} before, ${groupDigits(after)} after`
+}
+
+/** Returns a text such as `3 tables, 1,204 rows, 12 files`, or `nothing`. */
+export function describeCounted({ counted }: Pick<DataCount, 'counted'>): string {
+  const units = ['tables', 'rows', 'files', 'entries'] as const
+  return units.flatMap(unit => (counted[unit] ? describeAmount(counted[unit], unit) : [])).join(', ') || 'nothing'
+}
+
+const singulars = { tables: 'table', rows: 'row', files: 'file', entries: 'entry', cells: 'cell' }
+
+function describeAmount(amount: number, unit: keyof typeof singulars): string {
+  return `${groupDigits(amount)} ${unit === 'cells' ? 'filled ' : ''}${amount === 1 ? singulars[unit] : unit}`
+}
+
+function groupDigits(amount: number): string {
+  return amount.toLocaleString('en-US')
 }

@@ -4,7 +4,7 @@ import { floorOf } from '../state/history.js'
 import { isWaived, type AfterCommit, type PeerState, type VersionProgress } from '../state/state.js'
 import { classAt } from '../version-log/version-log.js'
 import { evidenceOf } from '../health/inconclusive.js'
-import { caughtBy } from '../health/replay.js'
+import { whyCaught } from '../state/rehearsed-state.js'
 
 /**
  * Returns the committed version whose calls this peer still judges, if its code runs here or a rollback would return to it. A later
@@ -46,13 +46,23 @@ export function badVerdictOf(state: Readonly<PeerState>): { version: number; cau
 /** Returns the evidence if a version's rehearsal or trial is inconclusive, so that the peer waits for its operator. A failure comes first. */
 export function whyInconclusive(progress: VersionProgress): Words | undefined {
   const { phase, trial, rehearsal } = progress
-  if (phase === 'introduced' || phase === 'waiting') return caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt
+  if (phase === 'introduced' || phase === 'waiting') return whyCaught(rehearsal.passed) ?? rehearsal.doubt
   return phase === 'trial' && trial?.failure === undefined && !isWaived(progress, 'health')
     ? trial?.doubt && evidenceOf(trial.doubt)
     : undefined
 }
 
-/** Whether the replay has caught a version. For other peers, that counts as an inconclusive trial. */
+/** Whether the replay or the count has caught a version. */
 export function isCaught(progress: VersionProgress): boolean {
-  return reasonCodeOf(whyInconclusive(progress)) === 'replay'
+  return reasonCodeOf(whyInconclusive(progress)) === 'replay' || losesData(progress)
+}
+
+/** Whether the count has caught a version (R28). */
+export function losesData(progress: VersionProgress): boolean {
+  return reasonCodeOf(whyInconclusive(progress)) === 'loss'
+}
+
+/** Whether other peers must treat a catch as an inconclusive trial. After a signed resume, a loss stops only this peer. */
+export function isCaughtForOthers({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
+  return isCaught(progress) && !resumed.has(progress.version)
 }

@@ -22,7 +22,13 @@ import { servedRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
-import { badVerdictOf, isCaught, untestedVersionOf, whyInconclusive } from '../hosting/judged-version.js'
+import {
+  badVerdictOf,
+  isCaughtForOthers,
+  losesData,
+  untestedVersionOf,
+  whyInconclusive
+} from '../hosting/judged-version.js'
 import { lastDifferencesOf } from '../state/replays.js'
 import { isDownWithOld } from '../hosting/supervise.js'
 import { announcedUpdates } from './progress/update-progress.js'
@@ -31,7 +37,7 @@ import { announcedSteps } from '../state/step-record.js'
 import { noClass } from '../roster/entry.js'
 import { channelField, isOfOtherChannel, supersederHere } from '../state/upgrade-path.js'
 import { skipReason } from '../state/skips.js'
-import { caughtBy } from '../health/replay.js'
+import { whyCaught } from '../state/rehearsed-state.js'
 
 type Versions = Announcement['versions']
 
@@ -175,7 +181,7 @@ function pastFailuresOf(state: PeerState): Pick<AnnouncementContent, 'pastFailur
     if (skippedFor === undefined)
       return pastFailure === undefined || isOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
     // Other peers may still install a skipped version. So its failure or catch pauses them until a resume.
-    const phase = pastFailure?.phase ?? (caughtBy(rehearsal.passed?.replay) && 'failed')
+    const phase = pastFailure?.phase ?? (whyCaught(rehearsal.passed) && 'failed')
     return phase === undefined ? [] : [{ version, phase, ...resumeMarksOf(state, version) }]
   })
   if (failures.length === 0) return {}
@@ -216,7 +222,8 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Versions {
           ...explanationOf(show, text, doubt),
           ...defined({ wait, isBlocked, hasFailed, needs: announcedNeed(state, progress, now) }),
           ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
-          ...(isCaught(progress) && { isCaught: true as const }),
+          ...(isCaughtForOthers(state, progress) && { isCaught: true as const }),
+          ...(losesData(progress) && { losesData: true as const }),
           ...(reportsTrouble({ phase, hasFailed, doubt }) &&
             resumeMarksOf(state, version, hasFailed ? undefined : trial?.doubt))
         }

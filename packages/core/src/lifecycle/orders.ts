@@ -25,6 +25,7 @@ import { approveTrial, excuseInconclusive, operatorRollback, restartTrialChecks,
 import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
 import { newProgress, newWaited, progressOf, setPhase, type Turn } from '../state/turn.js'
 import { defined } from '../primitives/defined.js'
+import { approveLosses } from '../state/counts.js'
 import { acceptReplay } from '../state/replays.js'
 import { installationOf, isAhead } from '../state/terms.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
@@ -301,8 +302,10 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   // An approval passes only a pause or an inconclusive result that the operator can know of. An earlier approval does not.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && whyInconclusive(progress) !== undefined
-  if (isInconclusive && isCaught(progress)) acceptReplay(turn, progress)
-  else if (isInconclusive && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
+  if (isInconclusive && isCaught(progress)) {
+    acceptReplay(turn, progress)
+    approveLosses(turn, progress)
+  } else if (isInconclusive && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
   const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.

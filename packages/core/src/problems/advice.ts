@@ -183,6 +183,16 @@ const inconclusive = {
     ],
     effects: { approve: 'This peer upgrades, although the replay has caught the version.' }
   },
+  losesData: {
+    says: saysInconclusive,
+    remedy: it => [[it.repair('a repair replaces it'), it.approve('% accepts this loss at one peer')]],
+    forAuthors: it => [
+      ['the old release serves on there, with all its data'],
+      fix(it),
+      ['if the loss is intended, release the same code again with --drops <name>']
+    ],
+    effects: { approve: 'This peer upgrades, and loses that data.' }
+  },
   inconclusiveRehearsal: {
     says: saysInconclusive,
     remedy: it => [

@@ -46,7 +46,7 @@ export function inconclusiveWords(state: State, progress: VersionProgress): Word
   const evidence = whyInconclusive(progress)
   if (evidence === undefined) return undefined
   const { next } = adviceHere(state, {
-    code: inconclusiveCode(progress, isCaught(progress)),
+    code: inconclusiveCode(progress),
     version: progress.version
   })
   return inSentence(
@@ -164,7 +164,7 @@ function toResume(state: State, version: number): string | undefined {
   if (progress?.skippedFor !== undefined)
     return progress.pastFailure && !areSkipsFixed(state) ? undefined : skipReason(progress.skippedFor).words
   if (progress !== undefined && isCaught(progress))
-    return whyStopped(state, version) ?? `its replay has caught it; \`instar peer approve ${version}\` accepts that`
+    return whyStopped(state, version) ?? `its rehearsal has caught it; \`instar peer approve ${version}\` accepts that`
   if (!isFailurePhase(phase)) return whyStopped(state, version)
   return (isUpdate(state, version) ? updateStopOf(state, version) : stopOf(state, version))?.reason
 }

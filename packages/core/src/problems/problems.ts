@@ -9,7 +9,7 @@ import { cannotTakeTurn, contactGate, downtimeGate, policyGate, settledGate } fr
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import { hasErrorsWithoutVerdict } from '../health/judge.js'
 import { isRollbackRefused, nextVersion } from '../hosting/goal.js'
-import { badVerdictOf, isCaught, whyInconclusive } from '../hosting/judged-version.js'
+import { badVerdictOf, isCaught, isCaughtForOthers, losesData, whyInconclusive } from '../hosting/judged-version.js'
 import { findRetirementFault, findSimulationFault } from '../hosting/past-failures.js'
 import { bundlesToRun, refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
@@ -56,8 +56,7 @@ export function announcedProblems(announced: Omit<Announcement['versions'][numbe
   const { version, phase, reason, doubt, needs } = announced
   const problems: Problem[] = []
   if (reportsFailure(announced)) problems.push({ code: 'failed', version, phase, cause: reason ?? phaseWords(phase) })
-  if (doubt !== undefined)
-    problems.push({ code: inconclusiveCode(announced, announced.isCaught), version, cause: doubt })
+  if (doubt !== undefined) problems.push({ code: classifyInconclusive(announced), version, cause: doubt })
   if (needs !== undefined) problems.push({ code: isWait(needs) ? needs : 'unknown', version, phase, cause: reason })
   return problems
 }
@@ -73,15 +72,23 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     const wait = machineWait(state, each, now)
     if (wait !== undefined && isBlocking(wait.code)) return true
     // A caught version keeps its peer's place, as an inconclusive trial does.
-    if (whyInconclusive(each) !== undefined) return !isCaught(each) || each.version < version
+    if (whyInconclusive(each) !== undefined) return !isCaughtForOthers(state, each) || each.version < version
     // A peer on hold still serves the version, and other peers must wait for that.
     return each.version === version && isReady(each) && cannotTakeTurn(state, each, now)
   })
 }
 
 /** Returns the kind of a version's inconclusive result. */
-export function inconclusiveCode({ phase }: Pick<VersionProgress, 'phase'>, wasCaught = false): ProblemCode {
-  return wasCaught ? 'caught' : phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
+export function inconclusiveCode(progress: VersionProgress): ProblemCode {
+  return classifyInconclusive({ phase: progress.phase, isCaught: isCaught(progress), losesData: losesData(progress) })
+}
+
+function classifyInconclusive(
+  marks: Pick<VersionProgress, 'phase'> & Partial<Record<'isCaught' | 'losesData', boolean | undefined>>
+): ProblemCode {
+  if (marks.losesData === true) return 'losesData'
+  if (marks.isCaught === true) return 'caught'
+  return marks.phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
 }
 
 /** Whether a version is introduced, and its upgrade has not begun. */
@@ -120,7 +127,7 @@ function troubleOf(state: PeerState, progress: VersionProgress): Found {
   const doubt = whyInconclusive(progress)
   // No answer of the operator would let a halted version go on.
   if (doubt === undefined || (phase !== 'trial' && haltOrForkOf(state, version) !== undefined)) return undefined
-  return { code: inconclusiveCode(progress, isCaught(progress)), cause: doubt }
+  return { code: inconclusiveCode(progress), cause: doubt }
 }
 
 function leftOutOf({ running }: PeerState, { version, leftOut }: VersionProgress): Found {

@@ -1,7 +1,8 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
-import type { DataCount } from '../health/data-count.js'
+import { describeLosses, listOpenLosses, type DataCount } from '../health/data-count.js'
 import type { InconclusiveRehearsal } from '../health/inconclusive.js'
-import type { Replay } from '../health/replay.js'
+import { caughtBy, type Replay } from '../health/replay.js'
+import { wholeWords, type Reason } from '../reason.js'
 
 /** The findings of a rehearsal on an empty state about the newest code. */
 export interface CodeFacts {
@@ -44,6 +45,14 @@ export interface RehearsedState {
   readonly whyNoOverlap?: string
   /** Set if the rehearsal only replayed a sample of the entries. It has then measured no time and no size. */
   readonly isSample?: true
+}
+
+/** Returns the evidence if the count or the replay has caught a release, and no person has accepted that. A loss gives its code. */
+export function whyCaught(rehearsed: Pick<RehearsedState, 'count' | 'replay'> | undefined): Reason | undefined {
+  const [loss, difference] = [describeLosses(listOpenLosses(rehearsed?.count)), caughtBy(rehearsed?.replay)]
+  if (loss === undefined || difference === undefined) return loss ?? difference
+  const withOutput = `${wholeWords(loss)}; ${wholeWords(difference)}`
+  return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
 }
 
 /** The figures of a rehearsal that only replays a sample of the entries. */

@@ -31,16 +31,28 @@ export function acceptReplay(turn: Turn, progress: VersionProgress): void {
     keepRehearsed(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
 }
 
-/** Returns the replay of the release that this peer has rehearsed or installed last. Undefined before any upgrade, or for a class without one. */
-export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly version: number }) | undefined {
-  const { log, lineage, running, versions } = state
+/** Returns the version that this peer has rehearsed or installed last. Undefined before any upgrade. */
+export function findLastRelease({
+  log,
+  lineage,
+  running,
+  versions,
+  joinedAt
+}: Readonly<PeerState>): number | undefined {
   if (lineage === undefined) return undefined
-  const { codeVersion, upgrade } = classAt(log, lineage, running)
   const next = [...versions.values()].find(
     ({ version, phase, rehearsal }) => version > running && phase !== 'superseded' && rehearsal.passed !== undefined
   )
-  const version = next?.version ?? codeVersion
-  if (version <= state.joinedAt) return undefined
+  const version = next?.version ?? classAt(log, lineage, running).codeVersion
+  return version > joinedAt ? version : undefined
+}
+
+/** Returns the replay of that version. Undefined for a class without one. */
+export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly version: number }) | undefined {
+  const { log, lineage, running, versions } = state
+  const version = findLastRelease(state)
+  if (lineage === undefined || version === undefined) return undefined
+  const { upgrade } = classAt(log, lineage, running)
   const replay = versions.get(version)?.rehearsal.passed?.replay
   if (replay !== undefined) return { version, ...replay }
   if (!traitsOf(upgrade).hasOwnRelease) return undefined

@@ -4,7 +4,7 @@
 // the upgrade path, so its callers get answers. The peer decides anew in each step, until the switch to the later version begins.
 
 import { canBeSkipped, canFollowSkip } from '../descriptor/descriptor.js'
-import { caughtBy } from '../health/replay.js'
+import { whyCaught } from './rehearsed-state.js'
 import { isFailurePhase, isSwitching } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { upgradeAt } from '../version-log/version-log.js'
@@ -74,6 +74,6 @@ function awaitsOperator(
   isUnfit: boolean
 ): boolean {
   const scope = serviceLocalStopOf(state, version)?.scope
-  const isInconclusive = (caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt) !== undefined
+  const isInconclusive = (whyCaught(rehearsal.passed) ?? rehearsal.doubt) !== undefined
   return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

@@ -1,4 +1,4 @@
-import { caughtBy } from '../health/replay.js'
+import { whyCaught } from './rehearsed-state.js'
 import type { AnnouncedWait } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
@@ -112,10 +112,10 @@ function newRehearsal(): StateRehearsal {
   return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined, doubt: undefined }
 }
 
-/** Forgets the result of a rehearsal, and its approval. A catch stays, because the peer may no longer have the sample that would repeat it. */
+/** Forgets the result of a rehearsal, and its approval. A catch stays, because the next rehearsal may test less. */
 export function forgetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal
-  progress.rehearsal = { ...newRehearsal(), effect, passed: caughtBy(passed?.replay) && passed }
+  progress.rehearsal = { ...newRehearsal(), effect, passed: whyCaught(passed) && passed }
   progress.approval.delete('passDoubt')
 }
 

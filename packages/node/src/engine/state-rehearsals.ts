@@ -147,7 +147,9 @@ export async function rehearseForOperator(
   const progress = engine.state.versions.get(version)
   const doubt = progress && inconclusiveWords(engine.state, progress)
   if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${wholeWords(doubt)}.`)
-  return { version, ...result.report }
+  // Only the core's copy of the count says which losses are accepted.
+  const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
+  return { version, ...result.report, ...defined({ count }) }
 }
 
 /** Whether this peer is forbidden to run a version's code, for example because the version is halted (§4, R20). */

@@ -21,6 +21,8 @@ export interface ClassChange {
   readonly reverse?: { readonly loses: string }
   /** The health policy that the module defines. It decides whether a trial has failed (§15). */
   readonly health?: Health
+  /** The data that the module's transform removes on purpose (R28). */
+  readonly drops?: readonly string[]
   readonly hints: readonly string[]
 }
 
@@ -52,7 +54,7 @@ export function changeOf(
       transform,
       state
     },
-    ...defined({ reverse: facts.reverse, health: facts.health }),
+    ...defined({ reverse: facts.reverse, health: facts.health, drops: facts.drops }),
     hints: warnOfQueuedCalls(facts, facts.refusable)
   }
 }

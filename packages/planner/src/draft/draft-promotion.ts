@@ -4,7 +4,9 @@ import {
   channelsOf,
   classesAt,
   entryOf,
+  findLineage,
   getsVersion,
+  listDeclaredDrops,
   newestOf,
   promotedVersionOf,
   stableChannel,
@@ -70,10 +72,16 @@ async function draftWithCode(
     modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = entryOf(log, promoted).descriptor
+  // The signers of the promotion must see the losses that it brings to its channels.
+  const drops = changed.flatMap(([name]) => {
+    const lineage = findLineage(log, name, promoted)
+    return lineage === undefined ? [] : listDeclaredDrops(log, lineage, place.mainBase, promoted)
+  })
   const terms = {
     ...choices,
     title,
     notes: choices.notes || notes,
+    drops: [...drops, ...(choices.drops ?? [])],
     needs: choices.needs ?? classes[0]?.needs,
     health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)
   }

@@ -293,6 +293,7 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
   // The `exact` of a revert is only its default.
   const rollback = rollbackModeOf(change, init.reverts !== undefined && steps.length > 0 ? undefined : init.back, steps)
   assertStillSupported(module.source, { ...change.fields, ...rollback }, before)
+  const drops = [...new Set([...(change.drops ?? []), ...(init.drops ?? [])])]
   return {
     ...change.fields,
     bundle,
@@ -302,6 +303,7 @@ function classUpgradeOf(built: BuiltUpgrade, stated: StatedSteps, init: UpgradeI
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',
     ...rollback,
+    ...(drops.length > 0 && { drops }),
     schedule: {
       strategy: init.schedule.strategy,
       deadline: new Date(init.nowMs + init.deadline).toISOString(),

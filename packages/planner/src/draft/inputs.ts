@@ -53,6 +53,8 @@ export interface UpgradeTerms {
   readonly retireBy?: number | undefined
   readonly stable: number
   readonly health?: Health | undefined
+  /** The data that the release removes on purpose, besides what its module declares. */
+  readonly drops?: readonly string[] | undefined
   readonly probation: number
   readonly needs?: Needs | undefined
   /**

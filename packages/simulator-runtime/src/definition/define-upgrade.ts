@@ -57,6 +57,8 @@ interface UpgradeEnds<From extends Contract, To extends Contract> {
   readonly verify?: Verify
   /** How the peer decides whether the trial is successful (§15). */
   readonly health?: HealthInit<To>
+  /** The data that the upgrade removes on purpose, by name, as with `--drops`. Any other loss stops the release before its switch (R28). */
+  readonly drops?: readonly string[]
 }
 
 /** An upgrade whose two direct simulation objects, transform and reverse transform are derived from its changed types. */
@@ -154,6 +156,7 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly verify?: Verify
   readonly reverse?: ReverseDefinition
   readonly health?: HealthDefinition
+  readonly drops?: readonly string[]
   /** Present if the upgrade has `changes`. @hidden */
   readonly derivation?: Derivation
 }
@@ -180,9 +183,10 @@ export function defineUpgrade<
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
   const health = init.health === undefined ? {} : { health: healthDefinition(init.health) }
+  const drops = init.drops === undefined ? {} : { drops: init.drops }
   const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
-  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health } as const
+  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...drops } as const
   if (twin !== undefined) {
     return {
       ...ends,

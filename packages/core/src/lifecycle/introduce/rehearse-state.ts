@@ -26,6 +26,7 @@ import { isSwitching } from '../../phase.js'
 import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
 import { ensureClass } from './bundles.js'
 import { isCaught } from '../../hosting/judged-version.js'
+import { countOrderFor, reconcileCount } from '../../state/counts.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
@@ -38,7 +39,7 @@ import { isReady } from '../../problems/problems.js'
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
 // - If a program does not come up, but may be sound, the rehearsal is inconclusive. The peer asks its operator, and retries later.
-// - If the replay of recent reads catches a program, the version counts as an inconclusive trial. The peer waits for a person.
+// - If the replay or the count catches the release, the version counts as an inconclusive trial. The peer waits for a person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // A class without a transform needs no whole copy. If it has `readEntry`, the peer only replays a sample of the entries, which can catch it.
@@ -177,7 +178,7 @@ export function rehearsalPlan(
   const replays = whyNoReplay(state, version) === undefined || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,
-    ...defined({ back, roundTrip, replays, counts: { declared: [] } }),
+    ...defined({ back, roundTrip, replays, counts: countOrderFor(state, version) }),
     stateVersion: host.stateVersion
   }
 }
@@ -207,11 +208,16 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     // state.
     if (isSwitching(progress.phase)) return
     const { doubt, skipped, replay } = outcome.rehearsed
-    const last = rehearsalOf(state, progress)?.replay
+    const before = rehearsalOf(state, progress)
+    const last = before?.replay
+    const counted = defined({
+      count: reconcileCount(outcome.rehearsed.count, before?.count, countOrderFor(state, version))
+    })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
     // Only a replay of the same routes can clear a program that was caught. For a class, the operator's rehearsal reads all entries.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
-    if (isCaught(progress) && missesRoute && !last.isOfEntries) return
+    if (before !== undefined && isCaught(progress) && (skipped !== undefined || (missesRoute && !last.isOfEntries)))
+      return keepRehearsed(turn, progress, { ...before, ...counted })
     if (doubt !== undefined && doubt !== state.isolationCauses && !isWaived(progress, 'rehearsal')) {
       const retryMonoMs = now.monoMs + backoffMs(inconclusiveRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
@@ -225,7 +231,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    keepRehearsed(turn, progress, { ...outcome.rehearsed, ...(replay && { replay: kept }) })
+    keepRehearsed(turn, progress, { ...outcome.rehearsed, ...counted, ...(replay && { replay: kept }) })
     if (last?.isAccepted === true || state.resumed.has(version)) acceptReplay(turn, progress)
   } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++

@@ -174,7 +174,7 @@ export class PeerController {
     version: number,
     { now = false, chainId }: { readonly now?: boolean; readonly chainId?: string } = {}
   ): Promise<void> {
-    if (chainId !== undefined) assertStillAwaited(this.#init.engine.state, version, chainId)
+    assertStillAwaited(this.#init.engine.state, version, chainId)
     await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
   }
 

@@ -18,6 +18,7 @@ import {
   newestOf,
   stableChannel,
   planSkips,
+  snapshotRevertOf,
   adviceHere,
   kindOf,
   problemsHere,
@@ -61,7 +62,7 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
   const isPending = isAhead(state, progress) && !isOver
   const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffPath(state, each))
   if (scope === 'all') yield ['resume', 'Resume', 'This peer ends its hold on all versions.', { body: {} }]
-  if (approval?.loss !== undefined)
+  if (approval && snapshotRevertOf(state, version))
     yield ['approve', 'Approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky]
   if (isPending && skipped.length > 0)
     yield ['approve', 'Approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`]

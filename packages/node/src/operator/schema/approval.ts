@@ -3,7 +3,9 @@ import * as z from 'zod'
 /** What an operator needs to know before approving a version. */
 export const awaitedApprovalSchema = z
   .object({
-    chainId: z.string().describe('Identifies the version, because a fork can give its number to another one.'),
+    chainId: z
+      .string()
+      .describe('Identifies the version and its counted losses, because a fork or another rehearsal can change them.'),
     notes: z.string().describe("The authors' text. It can contain control characters."),
     pause: z.string().describe('How long calls will wait.'),
     back: z.string().describe('What a rollback keeps and loses.'),
@@ -13,7 +15,7 @@ export const awaitedApprovalSchema = z
       .array(z.string())
       .optional()
       .describe("The plan's warnings, compared with the version that this peer runs."),
-    loss: z.string().optional().describe('The data that the installation itself gives up.')
+    loss: z.string().optional().describe('The data that the installation itself gives up, with one line for each loss.')
   })
   .describe("Present while the version waits for this operator's approval.")
 

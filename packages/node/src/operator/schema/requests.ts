@@ -14,7 +14,9 @@ export const approvalSchema = z.object({
   chainId: z
     .string()
     .optional()
-    .describe('The `chainId` of the `approval` that the operator has seen. The request fails if that is outdated.')
+    .describe(
+      'The `chainId` of the `approval` that the operator has seen. The request fails if that is outdated. A counted loss needs it.'
+    )
 })
 
 export const trialSchema = z.object({ version })

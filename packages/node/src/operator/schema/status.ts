@@ -1,6 +1,6 @@
 import { phases } from '@instar/core'
 import { trialReportSchema } from './trial.js'
-import { overlapFields, programTestFields, replaySchema } from './rehearsal.js'
+import { countSchema, overlapFields, programTestFields, replaySchema } from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
 import { programLimitsSchema } from './program-limits.js'
@@ -59,7 +59,11 @@ const marks = {
     .literal(true)
     .optional()
     .describe('Set if the version has failed, but the peer keeps running or trying it.'),
-  isCaught: z.literal(true).optional().describe('Set if a replay has caught the version before its switch.'),
+  isCaught: z
+    .literal(true)
+    .optional()
+    .describe('Set if a replay or a count has caught the version, so that later waves wait.'),
+  losesData: z.literal(true).optional().describe('Set if the count has found a loss, which no resume accepts.'),
   isExcused: z
     .literal(true)
     .optional()
@@ -422,6 +426,7 @@ export const peerStatusSchema = z.object({
   extraSteps,
   differences,
   replay: replaySchema.extend({ version }).optional(),
+  count: countSchema.extend({ version }).optional(),
   failsCalls: z
     .object({ version, cause: z.string() })
     .optional()

@@ -1,7 +1,11 @@
+import { hash } from 'node:crypto'
 import {
   chainIdPrefix,
   classAt,
   defined,
+  describeLoss,
+  listDeclaredDrops,
+  listOpenLosses,
   programWarnings,
   stepPlanOf,
   stepWords,
@@ -55,12 +59,18 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const warnings = lineage
     ? programWarnings(classAt(log, lineage, state.running).upgrade.program, upgrade?.program)
     : []
-  const loss = snapshotRevertOf(state, version)?.effect
+  const revert = snapshotRevertOf(state, version)?.effect
+  const counted = listOpenLosses(progress.rehearsal.passed?.count).map(describeLoss)
+  const drops = lineage ? listDeclaredDrops(log, lineage, state.running, version) : []
+  const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
+  const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
   return {
-    chainId,
+    // R28: an approval covers only the losses that the operator has seen. Older commands also show `loss`, and send this field back.
+    chainId:
+      counted.length === 0 ? chainId : hash('sha256', JSON.stringify([chainId, counted])).slice(0, chainId.length),
     notes,
     pause,
-    back: loss === undefined ? (back ?? '') : 'no rollback brings the newer writes back',
+    back: revert === undefined ? (back ?? '') : 'no rollback brings the newer writes back',
     ...(skips.length > 0 && { skips }),
     ...(warnings.length > 0 && { warnings }),
     ...defined({ includes, loss })
@@ -68,13 +78,24 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
 }
 
 /** Checks that an approval is for what the operator has seen. @throws InstarError BadInput */
-export function assertStillAwaited(state: Readonly<PeerState>, version: number, chainId: string): void {
+export function assertStillAwaited(state: Readonly<PeerState>, version: number, chainId: string | undefined): void {
   const progress = shownVersions(state).find(each => each.version === version)
-  if (progress === undefined || awaitedApprovalOf(state, progress)?.chainId !== chainId)
+  const awaited = progress && awaitedApprovalOf(state, progress)
+  if (awaited?.chainId === chainId) return
+  if (awaited !== undefined && hasOpenLoss(progress))
+    throw new InstarError(
+      'BadInput',
+      `Version ${version} loses data that this approval has not shown: run \`instar peer approve ${version}\` to see it.`
+    )
+  if (chainId !== undefined)
     throw new InstarError(
       'BadInput',
       `The version ${version} that you have seen no longer waits for your approval: see \`instar status\`.`
     )
+}
+
+function hasOpenLoss(progress: VersionProgress | undefined): boolean {
+  return listOpenLosses(progress?.rehearsal.passed?.count).length > 0
 }
 
 function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress): boolean {
@@ -88,6 +109,7 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   const schedule = termsOf(state, progress)?.schedule
   return (
     lacksConsent(state, version) ||
+    hasOpenLoss(progress) ||
     (schedule !== undefined && lacksApproval(state, progress, schedule)) ||
     !downtimeGate(state, progress).open
   )

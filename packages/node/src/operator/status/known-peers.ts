@@ -214,11 +214,11 @@ function briefly(peer: NeighbourStatus): NeighbourStatus {
 export function marksOf(
   { resumed }: Readonly<PeerState>,
   announced: ShownVersion
-): Pick<VersionStatus, 'hasFailed' | 'isCaught' | 'isExcused' | 'isUnrehearsed' | 'needs'> {
-  const { version, hasFailed, isCaught, isUnrehearsed, needs, doubt, afterResume } = announced
-  const isOld = resumed.has(version) && afterResume !== resumed.get(version)
+): Pick<VersionStatus, 'hasFailed' | 'isCaught' | 'losesData' | 'isExcused' | 'isUnrehearsed' | 'needs'> {
+  const { version, hasFailed, isCaught, losesData, isUnrehearsed, needs, doubt, afterResume } = announced
+  const isOld = losesData === undefined && resumed.has(version) && afterResume !== resumed.get(version)
   const isExcused = announced.isExcused ?? ((isOld && (reportsFailure(announced) || doubt !== undefined)) || undefined)
-  return defined({ hasFailed, isCaught, isExcused, isUnrehearsed, needs })
+  return defined({ hasFailed, isCaught, losesData, isExcused, isUnrehearsed, needs })
 }
 
 function neighbourStatus(

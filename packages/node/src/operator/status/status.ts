@@ -2,6 +2,7 @@ import {
   defined,
   badVerdictOf,
   whyInconclusive,
+  lastCountOf,
   lastReplayOf,
   untestedVersionOf,
   extraStepsOf,
@@ -138,7 +139,11 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...defined({ served: served && ([...served] as [number, number]), diverged }),
     ...stepsShown(state),
     ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
-    ...defined({ replay: lastReplayOf(state), differences: state.announcedWithOutput?.differences }),
+    ...defined({
+      replay: lastReplayOf(state),
+      count: lastCountOf(state),
+      differences: state.announcedWithOutput?.differences
+    }),
     clock: from.clock,
     trust: from.trust,
     admission: from.admission,

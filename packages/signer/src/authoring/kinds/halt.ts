@@ -109,7 +109,7 @@ function describeOrder(trusted: TrustState, { version, order, unload, reason, at
     ...(order === 'resume'
       ? [
           '  peers may introduce it and upgrade to it again',
-          '  no replay and no single failing route stops it any more'
+          '  no replay and no single failing route stops it any more, but a peer that would lose data still waits'
         ]
       : [
           '  peers do not introduce it or upgrade to it; peers on trial roll back',

@@ -341,6 +341,7 @@ function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[
       ? [`  calls: ${words.before}`]
       : [`  before the upgrade: ${words.before}`, `  after it: ${words.after}`]),
     `  state: ${words.state}`,
+    ...(words.drops === undefined ? [] : [`  ${words.drops}`]),
     `  rollback: ${words.back}`,
     `  trial: ${words.health}`
   ]

@@ -1,0 +1,74 @@
+// Decides which losses stop a release at this peer (R28). Only two things accept a loss: the authors' declaration of its name, and an
+// approval by the operator who has seen it. A resume does not, because another peer may lose something else.
+
+import { listOpenLosses, markAccepted, type CountOrder, type DataCount, type Loss } from '../health/data-count.js'
+import { traitsOf } from '../traits.js'
+import { ancestryOf } from '../version-log/channels.js'
+import { entryOf, supersederOf, upgradeAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { findLastRelease, keepRehearsed } from './replays.js'
+import type { PeerState, VersionProgress } from './state.js'
+import type { Turn } from './turn.js'
+
+/** Returns what the rehearsal of the upgrade from the running version must know for its count. Undefined for a revert, which never waits. */
+export function countOrderFor({ log, lineage, running }: Readonly<PeerState>, version: number): CountOrder | undefined {
+  if (lineage === undefined || entryOf(log, version).descriptor.reverts !== undefined) return undefined
+  return { declared: listDeclaredDrops(log, lineage, running, version) }
+}
+
+/** Lists the `drops` of all releases that an upgrade crosses, also in other channels. Superseded and reverted releases declare nothing. */
+export function listDeclaredDrops(log: VersionLog, lineage: Lineage, from: number, to: number): string[] {
+  const had = new Set(ancestryOf(log, [from]))
+  const crossed = ancestryOf(log, [to]).filter(each => !had.has(each) && supersederOf(log, each) === undefined)
+  return [...new Set(crossed.flatMap(each => upgradeAt(log, lineage, each)?.drops ?? []))]
+}
+
+/**
+ * Returns the count that the peer keeps after a rehearsal, with its accepted losses marked.
+ *
+ * @param last the previous count of the same upgrade
+ */
+export function reconcileCount(
+  count: DataCount | undefined,
+  last: DataCount | undefined,
+  order: CountOrder | undefined
+): DataCount | undefined {
+  if (count === undefined || order === undefined) return last
+  const earlier = last?.losses ?? []
+  const losses = markAccepted(count, order.declared).losses.map((loss): Loss =>
+    earlier.some(each => isApprovedBy(each, loss)) ? { acceptedBy: 'operator', ...loss } : loss
+  )
+  // A count with a new gap may have missed a known loss. The earlier count then remains the reference.
+  const isNarrower = count.gaps.some(each => last?.gaps.includes(each) === false)
+  const missed = isNarrower ? earlier.filter(each => !losses.some(loss => isSameData(each, loss))) : []
+  return { ...count, ...(missed.length > 0 && last), losses: [...losses, ...missed] }
+}
+
+/** Live data changes between two rehearsals. So an approval also covers a lost share that is larger by under ten points. */
+function isApprovedBy(shown: Loss, loss: Loss): boolean {
+  const isSimilar = shown.after / shown.before - loss.after / loss.before < 0.1
+  return shown.acceptedBy === 'operator' && isSameData(shown, loss) && isSimilar
+}
+
+function isSameData(one: Loss, other: Loss): boolean {
+  return one.kind === other.kind && one.name === other.name
+}
+
+/** Accepts the losses that stop a version now. The caller has checked that the operator was shown exactly these. */
+export function approveLosses(turn: Turn, progress: VersionProgress): void {
+  const { passed } = progress.rehearsal
+  if (passed?.count === undefined || listOpenLosses(passed.count).length === 0) return
+  const losses = passed.count.losses.map((each): Loss => ({ ...each, acceptedBy: each.acceptedBy ?? 'operator' }))
+  keepRehearsed(turn, progress, { ...passed, count: { ...passed.count, losses } })
+}
+
+/** Returns the count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
+export function lastCountOf(state: Readonly<PeerState>): (DataCount & { readonly version: number }) | undefined {
+  const { log, lineage, versions } = state
+  const version = findLastRelease(state)
+  if (lineage === undefined || version === undefined) return undefined
+  const passed = versions.get(version)?.rehearsal.passed
+  if (passed?.count !== undefined) return { version, ...passed.count }
+  if (!traitsOf(upgradeAt(log, lineage, version)).hasOwnRelease) return undefined
+  const gap = countOrderFor(state, version) ? 'no rehearsal has counted the data' : 'a revert waits for no count'
+  return { version, counted: {}, gaps: [gap], losses: [] }
+}
