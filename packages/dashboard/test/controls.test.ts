@@ -44,5 +44,6 @@ it.each([
 it('the question lasts only while the peer offers the action', () => {
   const { render } = click('Roll back…')
   expect(render([{ ...rollBack }]).question).toBeDefined()
+  expect(render([{ ...rollBack, body: { chainId: 'another' } }]).question).toBeUndefined()
   expect(render([hold])).toMatchObject({ buttons: [{ text: 'Hold', title: 'It waits.' }], question: undefined })
 })

@@ -53,9 +53,10 @@ export function addRevert(program: Command): void {
       'instar revert --on snapshot',
       'instar revert --reason "loses orders" --schedule eager --yes'
     )
-    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on' | 'channel'>) =>
-      revert(await withKeystore(options, io), io)
-    )
+    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on' | 'channel'>) => {
+      command.refuse(['--drops'], 'on a revert, which waits for no count')
+      await revert(await withKeystore(options, io), io)
+    })
 }
 
 async function revert(options: Options, io: Io): Promise<void> {

@@ -25,7 +25,8 @@ export function toControls(actions: readonly OperatorAction[], { chosen, choose,
     onClick: ({ detail }: { detail: number }) => detail < 2 && (action.isRisky ? choose : perform)(action)
   }))
   // The question ends with the offer. A late "Upgrade anyway" would turn off the health checks of a trial that has begun meanwhile.
-  const action = actions.find(each => each.label === chosen?.label)
+  // It also ends if a rehearsal finds another loss, which changes the `chainId` (R28).
+  const action = actions.find(each => each.label === chosen?.label && each.body.chainId === chosen.body.chainId)
   const question: Question | undefined = action && {
     action,
     answers: [

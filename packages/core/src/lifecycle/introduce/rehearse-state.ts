@@ -207,11 +207,12 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
     if (isSwitching(progress.phase)) return
-    const { doubt, skipped, replay } = outcome.rehearsed
+    const { count, ...rehearsed } = outcome.rehearsed
+    const { doubt, skipped, replay } = rehearsed
     const before = rehearsalOf(state, progress)
     const last = before?.replay
     const counted = defined({
-      count: reconcileCount(outcome.rehearsed.count, before?.count, countOrderFor(state, version))
+      count: reconcileCount(count, before?.count, countOrderFor(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
     // Only a replay of the same routes can clear a program that was caught. For a class, the operator's rehearsal reads all entries.
@@ -231,7 +232,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    keepRehearsed(turn, progress, { ...outcome.rehearsed, ...counted, ...(replay && { replay: kept }) })
+    keepRehearsed(turn, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
     if (last?.isAccepted === true || state.resumed.has(version)) acceptReplay(turn, progress)
   } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
