@@ -288,6 +288,17 @@ describe('a pause', () => {
     }
   )
 
+  it('follows a loss at the first peer, which a resume then leaves behind (R28)', () => {
+    const count = { counted: {}, gaps: [], losses: [{ kind: 'rows', name: 'comments', before: 9, after: 0 }] } as const
+    const untested = (peer: SimulatedPeer) => (peer === rollOut.line[0] ? { count } : undefined)
+    const rollOut: RollOut = new RollOut({ transform: 'whole', back: 'copy' }, { faults: { untested } })
+    rollOut.pass(5 * minute)
+    expect(rollOut.ran).toEqual([])
+    for (const peer of rollOut.line) peer.trust(resume)
+    rollOut.pass(10 * minute)
+    expect([rollOut.committed(), rollOut.line[0].state.running]).toEqual([9, 1])
+  })
+
   it('begins again if the version fails at the next peer too', () => {
     const rollOut = new RollOut()
     rollOut.traffic = crash

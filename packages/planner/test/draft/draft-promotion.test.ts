@@ -52,6 +52,12 @@ describe('a promotion', () => {
     expect(descriptor.classes.map(each => each.health)).toEqual(Array(4).fill(undefined))
   })
 
+  it('declares the drops of all betas that it contains, and so needs a peer that counts (R28)', async () => {
+    const versions = [first, beta(1, { drops: ['tags'] }), beta(2, { drops: ['users.fax'] })]
+    const { classes, runtime } = (await promote(3, versions, { drops: ['data/old'] })).descriptor
+    expect([classes[0]?.drops, runtime]).toEqual([['tags', 'users.fax', 'data/old'], '>=0.5.0'])
+  })
+
   it('brings the steps of the beta', async () => {
     const draft = await promote(2, [folder, beta(1, withSteps('1-a'))], { peers: [peerAt(1), testerAt(2)] })
     expect(listHints(draft)).toEqual(['At …ada, this release runs the step 1-a.'])

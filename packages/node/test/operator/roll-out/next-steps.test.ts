@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { classUpgrade, descriptor, repair } from '../../../../core/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
 import { actionsFor, commandsFor } from '../../../src/operator/roll-out/next-steps.js'
+import { assertStillAwaited } from '../../../src/operator/status/approval-shown.js'
 
 const { schedule } = classUpgrade(2)
 const manual = { schedule: { ...schedule, strategy: { type: 'manual' } } } as const
@@ -67,6 +68,22 @@ describe('the dashboard', () => {
 
   it('asks before a pause that is too long for the callers', () => {
     expect(start([{}, {}], { holdMs: 30 }).buttons()).toEqual(['Upgrade anyway…', 'Hold'])
+  })
+
+  it('approves only the losses that the operator has seen (R28)', () => {
+    const { peer, state, actions, buttons } = start([{}, manual])
+    const look = () => actions()[0]?.body.chainId
+    const lose = (name: string) => {
+      const count = { counted: {}, gaps: [], losses: [{ kind: 'rows', name, before: 9, after: 0 }] } as const
+      const rehearsed = { ...peer.state.versions.get(2)!.rehearsal.passed!, count }
+      peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
+      return look()
+    }
+    const outdated = [undefined, look(), lose('comments')]
+    const current = lose('users')
+    expect(buttons()).toEqual(['Upgrade anyway…', 'Hold'])
+    for (const each of outdated) expect(() => assertStillAwaited(state(), 2, each)).toThrow('has not shown')
+    expect(() => assertStillAwaited(state(), 2, current)).not.toThrow()
   })
 
   it('asks before a rollback, and names the loss', () => {
