@@ -317,6 +317,7 @@ export {
   describeCounted,
   describeLoss,
   isDeclaredLoss,
+  isTransient,
   listOpenLosses,
   lossKinds,
   validateDrops,

@@ -33,11 +33,13 @@ export class ClassDriver extends HostManager implements Driver {
     return found.includes(true) ? { hasReadEntry: true } : {}
   }
 
-  rehearseState(rehearsal: StateRehearsal): Promise<StateRehearsalResult> {
-    const { stateDirectory, watch, log } = this.#init
+  rehearseState({ counts, ...rehearsal }: StateRehearsal): Promise<StateRehearsalResult> {
+    const { stateDirectory, watch, log, dev } = this.#init
     const served = keepsState(rehearsal.plan) ? this.lastServed()?.plan : undefined
     return (rehearsal.isSample ? replaySample : rehearseState)({
       ...{ ...this.#forRehearsal(rehearsal.signal), ...rehearsal, stateDirectory, ...(watch && { watch }) },
+      // The data of `instar dev` is only for tests, so a loss must not stop its author.
+      ...(dev === undefined && defined({ counts })),
       running: served && { ...served, steps: [], reverse: [] },
       log: log.child({ rehearsal: rehearsal.plan.object.version }),
       copyState: (to, options) => this.copyState(to, options)

@@ -113,3 +113,11 @@ function describeAmount(amount: number, unit: keyof typeof singulars): string {
 function groupDigits(amount: number): string {
   return amount.toLocaleString('en-US')
 }
+
+/** Whether a table, a path or a collection of entries holds data that good releases often purge. */
+export function isTransient(name: string): boolean {
+  const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
+  return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(
+    words
+  )
+}

@@ -337,10 +337,10 @@ process.on(
       giveUp: () => preparing.abort(new InstarError('Stopped', 'The switch was cancelled.')),
       settle: () => runtime?.settle(),
       copyState: (asked, { signal, report }) => copyState(asked, signal, report),
-      rehearse: (_, { report }) => {
+      rehearse: (counts, { report }) => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal rehearses')
         onStage = report
-        return rehearsal.run()
+        return rehearsal.run(counts)
       },
       replayEntries: durationMsMax => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')

@@ -1,4 +1,4 @@
-import type { ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
+import type { CountOrder, ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
@@ -59,7 +59,7 @@ export interface HostRequests {
   settle: Request<void, void>
   copyState: Request<{ readonly to: string; readonly sample?: SampleLimits }, CopiedState, CopyProgress>
   /** Runs all transforms on a copy of the state. */
-  rehearse: Request<undefined, RehearsalRun, StageReport>
+  rehearse: Request<CountOrder | undefined, RehearsalRun, StageReport>
   /** Passes the entries of a copy to the new `readEntry`, for at most this many milliseconds. */
   replayEntries: Request<number, ReplayedEntries>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */

@@ -113,7 +113,7 @@ export function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalR
       onProgress({ stage: 'rehearsing', ...defined({ done }), total: copied.entries })
     report()
     const result = await runOnCopy({ ...init, signal }, folder, host =>
-      host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) })
+      host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) }, init.counts)
     )
     const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
     const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed, init) : undefined

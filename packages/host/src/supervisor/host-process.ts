@@ -1,4 +1,13 @@
-import { defined, codeOfPlan, InstarError, messageOf, type HostPlan, type OldState, type StateMeta } from '@instar/core'
+import {
+  defined,
+  codeOfPlan,
+  InstarError,
+  messageOf,
+  type CountOrder,
+  type HostPlan,
+  type OldState,
+  type StateMeta
+} from '@instar/core'
 import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
@@ -280,12 +289,12 @@ export class HostProcess {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  rehearse({ signal, onStage }: SwitchOptions): Promise<RehearsalRun> {
+  rehearse({ signal, onStage }: SwitchOptions, counts?: CountOrder): Promise<RehearsalRun> {
     const { steps, limits } = this.#plan
     // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
     // entries.
     const timeoutMs = Math.min(anyMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs)
-    return this.#control.ask('rehearse', undefined, {
+    return this.#control.ask('rehearse', counts, {
       task: 'rehearse the transform',
       timeoutMs,
       late: 'TransformTimeout',

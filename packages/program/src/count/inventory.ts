@@ -41,10 +41,4 @@ export interface Gap {
   readonly cause: string
 }
 
-/** Whether a table or a path holds data that good releases often purge. */
-export function isTransient(name: string): boolean {
-  const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
-  return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(
-    words
-  )
-}
+export { isTransient } from '@instar/core'

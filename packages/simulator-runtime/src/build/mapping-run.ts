@@ -1,6 +1,9 @@
+import type { Database } from '@instar/disk/level'
 import { withinSpace } from '../state/spaces.js'
 import type { Access } from '../state/access.js'
-import type { ByteKey } from '../state/layer.js'
+import { toBytes, type ByteKey } from '../state/layer.js'
+import { partsOf, storedEntries } from '../state/merged-entries.js'
+import { prefixRange } from '../state/view.js'
 import type { BuildAccess } from './build-access.js'
 import { type StateMapping, pathOf } from './state-mapping.js'
 
@@ -75,6 +78,22 @@ export class MappingRun {
       if (written !== home) this.#note(`o!${written}`, null)
     }
     this.#note(`k!${key}`, Buffer.from('[]'))
+  }
+
+  /** Yields the keys below `source` for which the conversion wrote nothing, and which no other conversion read. Flush the build first. */
+  async *listDropped(db: Database, source: ByteKey): AsyncGenerator<ByteKey> {
+    const { stateMapping } = this.#init
+    const notes = `${stateMapping.notes}k!`
+    const listsWrites = (note: Buffer | undefined): boolean => note !== undefined && note.toString() !== '[]'
+    for await (const part of partsOf(storedEntries(db, prefixRange(notes + source))))
+      for (const [noteKey, note] of part) {
+        const key = noteKey.slice(notes.length)
+        const readers = this.readersOf(key)
+        if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
+        // The reads of the related entry are not tracked, so its writes stand for both entries.
+        const related = stateMapping.sources.length > 1 ? stateMapping.usuallyReadBy(key) : undefined
+        if (related === undefined || !listsWrites(db.getSync(toBytes(notes + related)))) yield key
+      }
   }
 
   async #ask(key: ByteKey, value: Buffer): Promise<Map<ByteKey, Buffer>> {

@@ -1,4 +1,5 @@
 import { invariant, type StateMeta, type UpgradeStep } from '@instar/core'
+import type { MappingRun } from '../build/mapping-run.js'
 import { reverseMapping, stepMapping, twinMapping } from '../build/state-mapping.js'
 import { failedAt, type LoadedCode, type StepCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
@@ -15,6 +16,16 @@ export interface ApplyPlanInit extends RecordInit, Pick<HostRuntimeInit, 'onProg
   readonly code: LoadedCode
   /** Lets a rehearsal check the result of each change. The next change waits for it. */
   readonly onChanged?: (change: StateChange) => Promise<void>
+  /** Lets a rehearsal count the entries after each transform of an upgrade, while its states still exist. It skips a twin's mapping. */
+  readonly onTransformed?: ((transformed: Transformed) => Promise<void>) | undefined
+}
+
+/** The spaces that one transform has read and built. */
+export interface Transformed {
+  readonly old: string
+  readonly made: Made
+  /** Undefined for a transform in one piece. */
+  readonly run: MappingRun | undefined
 }
 
 /** Brings the state of a class to the versions that a plan serves, and returns its record. After a kill, the next call continues (R13). */
@@ -75,7 +86,13 @@ async function upgrade(
   let { object } = spaces
   for (const [i, code] of [...(last.earlier ?? []), last].entries()) {
     const next = code === last ? made : { object: `${made.object}-${i}`, past: `${made.past}-${i}` }
-    await runTransform(init, step.to, name, await upgradeWork(init, step, code, { ...spaces, object }, next))
+    const run = await runTransform(
+      init,
+      step.to,
+      name,
+      await upgradeWork(init, step, code, { ...spaces, object }, next)
+    )
+    if (code.map === undefined) await init.onTransformed?.({ old: object, made: next, run })
     object = next.object
   }
 }

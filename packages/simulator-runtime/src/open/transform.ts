@@ -11,12 +11,12 @@ import { prefixRange, View } from '../state/view.js'
 import { stateError, machineFaultIn } from '../state/database.js'
 import { prefixOf } from '../state/spaces.js'
 
-/** Reads the old state and writes the new one. */
+/** Reads the old state and writes the new one. A conversion entry by entry returns its run. */
 export type TransformWork = (states: {
   readonly old: OldAccess
   readonly built: BuildAccess
   readonly signal: AbortSignal
-}) => Promise<void>
+}) => Promise<MappingRun | void>
 
 export function viewOf(access: Access, space: string): View {
   return new View(access, prefixOf(space))
@@ -38,6 +38,7 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
       }
       cursor.next()
     }
+    return run
   }
 }
 
@@ -52,7 +53,7 @@ export async function runTransform(
   to: number,
   name: string,
   work: TransformWork
-): Promise<void> {
+): Promise<MappingRun | undefined> {
   const { db, signal } = init
   const { transformMs } = init.plan.limits
   let done = 0
@@ -88,9 +89,11 @@ export async function runTransform(
   signal.addEventListener('abort', abandon, { once: true })
   if (signal.aborted) abandon()
   try {
-    await Promise.race([work({ old, built, signal: controller.signal }), stopped])
+    const run = await Promise.race([work({ old, built, signal: controller.signal }), stopped])
     if (unread !== undefined) throw unread.error
     await built.flush()
+    // An author's transform in one piece can return any value.
+    return run instanceof MappingRun ? run : undefined
   } catch (error) {
     const cause = over ?? unread?.error ?? error
     if (cause instanceof InstarError) throw cause

@@ -1,4 +1,4 @@
-import { defined, invariant, type HostPlan, type StateMeta } from '@instar/core'
+import { defined, invariant, type CountOrder, type DataCount, type HostPlan, type StateMeta } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { defaultLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
@@ -7,6 +7,7 @@ import { openDatabase, stateError, type Place } from '../state/database.js'
 import { loadCode, type LoadedCode } from '../code/load-code.js'
 import { readMeta } from '../state/meta.js'
 import { runBack, type BackRun } from './run-back.js'
+import { countEntries } from './count-entries.js'
 import { examineSpace, verifyStep } from './examine-state.js'
 import { mapSpacesToCode, replayEntries, type ReplayedEntries } from './replay-entries.js'
 
@@ -35,6 +36,8 @@ export interface RehearsalRun {
   readonly back?: BackRun
   /** Present if the upgrade keeps the state as it is. */
   readonly replayed?: ReplayedEntries
+  /** Present if a count was ordered, and a transform has run. */
+  readonly count?: DataCount
 }
 
 /**
@@ -61,16 +64,16 @@ export class TransformRehearsal {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  async run(): Promise<RehearsalRun> {
+  async run(counts?: CountOrder): Promise<RehearsalRun> {
     const replayed = this.#init.running && (await this.replay(Infinity))
     const begun = performance.now()
     return this.#withCopy(async (place, before) => {
       const watch = new Watch()
-      const meta = await this.#applyPlanToState(place.db, watch)
+      const { meta, count } = await this.#applyPlanToState(place.db, watch, counts)
       const pauseMs = performance.now() - begun - watch.besideMs - this.#beforeThePause(watch, before)
       const examined = await this.#examine(place, meta, replayed && before)
       const back = await this.#rollBack(place, before)
-      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back, replayed }) }
+      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back, replayed, count }) }
     })
   }
 
@@ -102,10 +105,11 @@ export class TransformRehearsal {
     }
   }
 
-  #applyPlanToState(db: Database, watch: Watch): Promise<StateMeta> {
+  async #applyPlanToState(db: Database, watch: Watch, counts: CountOrder | undefined) {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
-    return applyPlanToState({
+    let count: DataCount | undefined
+    const meta = await applyPlanToState({
       ...this.#init,
       db,
       directory: this.#init.stateDirectory,
@@ -116,14 +120,16 @@ export class TransformRehearsal {
         watch.onProgress(progress)
         this.#init.onProgress(progress)
       },
+      onTransformed: async transformed => {
+        if (counts !== undefined) count = await watch.runBeside(() => countEntries(db, transformed, counts, count))
+      },
       onChanged: async change => {
         const stepCode = steps.get(change.to.current)
         if (stepCode === undefined) return
-        const begun = performance.now()
-        await verifyStep({ db, directory: this.#init.stateDirectory }, stepCode, change)
-        watch.besideMs += performance.now() - begun
+        await watch.runBeside(() => verifyStep({ db, directory: this.#init.stateDirectory }, stepCode, change))
       }
     })
+    return { meta, count }
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
@@ -171,6 +177,16 @@ class Watch {
   besideMs = 0
   readonly read = new Map<number, number>()
   #begun: number | undefined
+
+  /** Runs a check whose time counts neither for the transform nor for the pause. */
+  async runBeside<T>(check: () => Promise<T>): Promise<T> {
+    const begun = performance.now()
+    const result = await check()
+    const elapsedMs = performance.now() - begun
+    this.besideMs += elapsedMs
+    if (this.#begun !== undefined) this.#begun += elapsedMs
+    return result
+  }
 
   onProgress(progress: Parameters<HostRuntimeInit['onProgress']>[0]): void {
     if (progress.stage === 'transforming') {

@@ -1,0 +1,90 @@
+// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count reads the states and the notes of
+// the build afterwards, so a real upgrade pays nothing for it, and its memory does not grow with the state.
+//
+// The name of a sublevel can be data, such as a user's name. So a loss carries only a name that the authors have declared, or `entries`.
+
+import { isDeclaredLoss, isTransient, type CountOrder, type DataCount, type Loss } from '@instar/core'
+import type { Database } from '@instar/disk/level'
+import { pathOf } from '../build/state-mapping.js'
+import type { Transformed } from '../open/apply-plan.js'
+import { toBytes, type ByteKey } from '../state/layer.js'
+import { partsOf, storedEntries } from '../state/merged-entries.js'
+import { prefixOf, withinSpace } from '../state/spaces.js'
+import { prefixRange } from '../state/view.js'
+
+const allEntries = 'entries'
+const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
+
+/** Counts the entries of one transform, and adds its losses to those of the `earlier` transforms of the upgrade. Never rejects. */
+export async function countEntries(
+  db: Database,
+  transformed: Transformed,
+  order: CountOrder,
+  earlier: DataCount = { counted: {}, gaps: [], losses: [] }
+): Promise<DataCount> {
+  try {
+    const { entries, losses } = await findLosses(db, transformed, order)
+    return { ...earlier, counted: { entries, ...earlier.counted }, losses: [...earlier.losses, ...losses] }
+  } catch {
+    // A count that fails stops nothing.
+    return { ...earlier, gaps: ['the entries were not counted, because the copy could not be read'] }
+  }
+}
+
+async function findLosses(db: Database, { old, made, run }: Transformed, { declared }: CountOrder) {
+  const { entries, sizes } = await measureSpace(db, old, declared)
+  // A transform in one piece may merge any number of entries into one, so only an emptied state counts.
+  if (run === undefined && (await hasEntries(db, made.object))) return { entries, losses: [] }
+  const left = new Map(sizes)
+  let [excused, lost] = [0, 0]
+  for await (const key of run?.listDropped(db, prefixOf(old)) ?? listFilled(db, old)) {
+    const name = findDeclaredName(declared, key)
+    if (name !== undefined) left.set(name, (left.get(name) ?? 0) - 1)
+    if (name !== undefined || isTransient(toCollectionName(key))) excused++
+    else lost++
+  }
+  if (run === undefined) lost -= (await measureSpace(db, made.past, [])).entries
+  const losses = [...sizes].map(([name, size]) => toLoss(name, size, left.get(name) ?? size))
+  // A large intended loss must not make another loss look small.
+  const before = entries - excused
+  if (10 * lost >= before) losses.unshift(toLoss(allEntries, before, before - lost))
+  return { entries, losses: losses.filter(each => each.after < each.before) }
+}
+
+function toLoss(name: string, before: number, after: number): Loss {
+  return { kind: 'entries', name, before, after }
+}
+
+/** Counts all entries of a space, and those under each declared name. */
+async function measureSpace(db: Database, space: string, declared: readonly string[]) {
+  const sizes = new Map<string, number>()
+  let entries = 0
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
+    entries += part.length
+    for (const name of part.map(([key]) => findDeclaredName(declared, key)))
+      if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + 1)
+  }
+  return { entries, sizes }
+}
+
+async function hasEntries(db: Database, space: string): Promise<boolean> {
+  const { lower, upper } = prefixRange(prefixOf(space))
+  return (await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length > 0
+}
+
+/** Yields the keys of a space. It leaves out an entry such as `size: 0`, because an unused object has that too. */
+async function* listFilled(db: Database, space: string): AsyncGenerator<ByteKey> {
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
+    for (const [key, value] of part)
+      if (/[!:/]/.test(withinSpace(key)) || !blankValues.some(blank => blank.equals(value))) yield key
+}
+
+function findDeclaredName(declared: readonly string[], key: ByteKey): string | undefined {
+  return declared.find(name => name !== allEntries && isDeclaredLoss([name], toCollectionName(key)))
+}
+
+/** Returns the outermost sublevel of an entry, or else its key up to the first colon or slash. */
+function toCollectionName(key: ByteKey): string {
+  const { names, rest } = pathOf(withinSpace(key))
+  return names[0] ?? toBytes(rest.replace(/[:/].*/s, '')).toString()
+}
