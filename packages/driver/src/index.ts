@@ -2,6 +2,15 @@ export type { CallPort, Driver, HostCallHeader, Probe, Served, ServiceExit, Visi
 export { HealthWatch, type OutgoingTally } from './health-watch.js'
 export { LoadWatch } from './load-watch.js'
 export { askProbe, failedProbe } from './probe.js'
+export {
+  type SampledRead,
+  type ReplayTarget,
+  isSuccess,
+  parseContent,
+  type Answer as ReadAnswer
+} from './replay/answer.js'
+export { type Baseline } from './replay/differences.js'
+export { defaultPace, learnBaseline, replayReads, skippedReplay, runPass, senderOf } from './replay/replay.js'
 export { RouteTable, toPattern } from './routes.js'
 export {
   isVerdict,

@@ -32,7 +32,8 @@ import {
   type StateRehearsal,
   type StateRehearsalResult,
   type SwitchOptions,
-  type SwitchResult
+  type SwitchResult,
+  type SampledRead
 } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configOfProgram, Configs } from '@instar/simulator-runtime/host'
@@ -45,7 +46,6 @@ import { askReady } from './processes/ask-checks.js'
 import { databasesOf, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
 import { ProgramModule, type ModuleHost } from './program-module.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
-import type { SampledRead } from './replay/answer.js'
 import { decideBackup } from './supervisor/queries.js'
 import { shouldStopFirst, type Failure } from './supervisor/rollback-rules.js'
 import type { FirstStartOutcome } from './supervisor/state.js'

@@ -10,7 +10,7 @@ import {
   readGrpcMessage,
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
-import { parseContent } from '../../../packages/program/dist/replay/answer.js'
+import { parseContent } from '../../../packages/driver/dist/replay/answer.js'
 import {
   decodeLetter,
   encodeLetter,
@@ -73,7 +73,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     },
     {
       name: 'replayed gRPC answer',
-      covers: ['program:parseContent'],
+      covers: ['driver:parseContent'],
       seeds: [Buffer.from('0a070a0374656110071a01781d0000803f', 'hex')],
       decode: bytes => parseContent({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
     },

@@ -1,8 +1,7 @@
 // The sample of recent reads that a rehearsal replays. It holds live credentials, so it is never stored, logged or shown.
 
 import type { IncomingHttpHeaders } from 'node:http'
-import { RouteTable } from '@instar/driver'
-import type { SampledRead } from '@instar/program'
+import { RouteTable, type SampledRead } from '@instar/driver'
 import type { AdmittedRequest } from '../http/admitted-request.js'
 import type { AnsweredRead } from '../http/delivery.js'
 import { ownHeaders } from '../http/headers.js'

@@ -1,5 +1,5 @@
 // Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
-// Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
+// Recent reads go to the running release before that switch, and to the new release after it.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -30,7 +30,14 @@ import {
   type Served,
   type StateRehearsal,
   type StateRehearsalReport,
-  type StateRehearsalResult
+  type StateRehearsalResult,
+  type ReplayTarget,
+  type SampledRead,
+  type Baseline,
+  defaultPace,
+  learnBaseline,
+  replayReads,
+  skippedReplay
 } from '@instar/driver'
 import { createRedaction, type RootLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -43,9 +50,6 @@ import { directoryOf } from '../files/directories.js'
 import { listPartDirectories } from '../launch/job.js'
 import { assertNetworkPossible } from '../network/program-network.js'
 import { databasesOf, ProgramRunner } from '../processes/program-runner.js'
-import type { ReplayTarget, SampledRead } from '../replay/answer.js'
-import type { Baseline } from '../replay/differences.js'
-import { defaultPace, learnBaseline, replayReads, skippedReplay } from '../replay/replay.js'
 import { decideOverlap } from '../switch/overlap.js'
 import { hasTranslators, StateRecord } from '../switch/state-record.js'
 import { switchProgram } from '../switch/switch-program.js'

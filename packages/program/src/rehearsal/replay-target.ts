@@ -2,12 +2,11 @@
 
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
-import type { Visited } from '@instar/driver'
+import type { Visited, ReplayTarget, SampledRead } from '@instar/driver'
 import type { Namespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'
 import { listenInside } from '../network/relays.js'
 import { withPort, type ProgramRunner } from '../processes/program-runner.js'
-import type { ReplayTarget, SampledRead } from '../replay/answer.js'
 import type { MutingLauncher } from './muting-launcher.js'
 
 /** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */

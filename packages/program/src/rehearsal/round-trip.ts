@@ -22,10 +22,17 @@ import {
   type VersionProgress,
   followsSkip
 } from '@instar/core'
-import type { Visited } from '@instar/driver'
+import {
+  type Visited,
+  isSuccess,
+  parseContent,
+  type ReplayTarget,
+  type SampledRead,
+  defaultPace,
+  runPass,
+  senderOf
+} from '@instar/driver'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { isSuccess, parseContent, type ReplayTarget, type SampledRead } from '../replay/answer.js'
-import { defaultPace, runPass, senderOf } from '../replay/replay.js'
 import { compare, excerptOf, type Answer, isContainer } from './answers.js'
 
 /** The failure of a test that has compared no answer. */

@@ -1,9 +1,8 @@
 import type { RoundTripPlans } from '@instar/core'
-import type { Visited } from '@instar/driver'
+import type { Visited, SampledRead } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
 import { makeRoundTrip, type WithProgram } from '../../src/rehearsal/round-trip.js'
-import type { SampledRead } from '../../src/replay/answer.js'
 
 const plan = { object: { version: 1, revision: 1 } }
 const plans = { before: plan, upgraded: plan, back: { ...plan } } as RoundTripPlans

@@ -2,9 +2,10 @@
 
 import type { Socket } from 'node:net'
 import { maybeParseJson } from '@instar/core'
-import { toPattern, type Visited } from '@instar/driver'
 import { Parser } from 'htmlparser2'
 import { reader } from 'protons-runtime'
+import type { Visited } from '../driver.js'
+import { toPattern } from '../routes.js'
 
 /** A release that runs on the copy. */
 export interface ReplayTarget {
