@@ -312,7 +312,7 @@ export {
   type InconclusiveRehearsal
 } from './health/inconclusive.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf, whyInconclusive } from './hosting/judged-version.js'
-export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
+export { caughtBy, differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export {
   describeCounted,
   describeLoss,

@@ -1,4 +1,4 @@
-import { defined, keepsState, type CodeFacts, type HostPlan, type ProbeOutcome } from '@instar/core'
+import { defined, keepsState, unmeasured, type CodeFacts, type HostPlan, type ProbeOutcome } from '@instar/core'
 import {
   askProbe,
   type Driver,
@@ -8,7 +8,14 @@ import {
   type Visited
 } from '@instar/driver'
 import type { Namespaces } from '@instar/sandbox'
-import { rehearse, type RehearsalInit, rehearseState, replaySample } from './rehearsal/rehearsal.js'
+import {
+  rehearse,
+  type RehearsalInit,
+  rehearseState,
+  replaySample,
+  type StateRehearsalInit
+} from './rehearsal/rehearsal.js'
+import { addQueryReplay } from './rehearsal/replay-queries.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
 
@@ -33,17 +40,25 @@ export class ClassDriver extends HostManager implements Driver {
     return found.includes(true) ? { hasReadEntry: true } : {}
   }
 
-  rehearseState({ counts, ...rehearsal }: StateRehearsal): Promise<StateRehearsalResult> {
-    const { stateDirectory, watch, log, dev } = this.#init
-    const served = keepsState(rehearsal.plan) ? this.lastServed()?.plan : undefined
-    return (rehearsal.isSample ? replaySample : rehearseState)({
+  async rehearseState({ counts, ...rehearsal }: StateRehearsal): Promise<StateRehearsalResult> {
+    const { stateDirectory, watch, log, dev, sample, peer, members } = this.#init
+    const { plan, replays, isSample, skipsEntries } = rehearsal
+    const served = this.lastServed()
+    const serving = served && { ...served.plan, steps: [], reverse: [] }
+    const init: StateRehearsalInit = {
       ...{ ...this.#forRehearsal(rehearsal.signal), ...rehearsal, stateDirectory, ...(watch && { watch }) },
       // The data of `instar dev` is only for tests, so a loss must not stop its author.
       ...(dev === undefined && defined({ counts })),
-      running: served && { ...served, steps: [], reverse: [] },
-      log: log.child({ rehearsal: rehearsal.plan.object.version }),
+      running: keepsState(plan) ? serving : undefined,
+      log: log.child({ rehearsal: plan.object.version }),
       copyState: (to, options) => this.copyState(to, options)
-    })
+    }
+    const result =
+      skipsEntries && serving ? toEmptyResult(serving) : await (isSample ? replaySample : rehearseState)(init)
+    if (!result.ok || !replays || serving === undefined) return result
+    // A fault of a later version's simulation object must not stop this version.
+    const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []
+    return addQueryReplay({ ...init, peer, members, serving, queries }, result.report)
   }
 
   probe(probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
@@ -82,4 +97,10 @@ export class ClassDriver extends HostManager implements Driver {
 /** Whether a plan neither converts a state nor has a simulation object. */
 function isOnlyCode(plan: HostPlan): boolean {
   return plan.past.length + plan.future.length === 0 && keepsState(plan)
+}
+
+/** Returns the result of a rehearsal that has nothing to do before its replay of queries. */
+function toEmptyResult({ object }: HostPlan): StateRehearsalResult {
+  const report = { ...unmeasured, stateVersion: object.version, entriesAfter: 0, copyMs: 0, elapsedMs: 0, unread: [] }
+  return { ok: true, report }
 }

@@ -1,6 +1,7 @@
 export { ClassDriver } from './class-driver.js'
 export { fromEnvelope, toEnvelope } from './protocol/envelope.js'
 export { breakpointMsMax } from './protocol/host-protocol.js'
+export { offersQuery } from './rehearsal/replay-queries.js'
 export { defaultHoldLimits, type HoldLimits } from './supervisor/call-queue.js'
 export { type Fault, FaultRecord } from './supervisor/fault-record.js'
 export { FullDiskRecovery } from './supervisor/full-disk-recovery.js'

@@ -1,7 +1,7 @@
-// The rehearsal of a program sends recent real reads to the running release and to the new one (docs/concepts/health.md#the-replay). This
+// A rehearsal sends recent real reads to the running release and to the new one (docs/concepts/health.md#the-replay). This
 // file has the result. A route can reveal what a peer stores, so other peers learn only the kind of a difference.
 //
-// For a class that keeps its state, the replay passes stored entries to the `readEntry` functions of both versions instead.
+// The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
 
 import type { Reason } from '../reason.js'
 
@@ -38,8 +38,10 @@ export interface Difference {
 
 /** The result of a replay. */
 export interface Replay {
-  /** Set for a class. Each read then passes one stored entry to `readEntry`. */
+  /** Set if a class has replayed no query. Each read then passes one stored entry to `readEntry`. */
   readonly isOfEntries?: true | undefined
+  /** The number of stored entries that a class has read without a difference, before the replay of its queries. */
+  readonly entries?: number | undefined
   /** The number of reads whose answers were compared. */
   readonly reads: number
   /** The routes of those reads. The peer does not keep this list. */

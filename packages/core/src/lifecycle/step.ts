@@ -229,6 +229,9 @@ function applyFact(turn: Turn, fact: Fact): void {
       return execChanged(turn, fact.isRunning)
     case 'firstStartEnded':
       return fact.version === state.running ? endFirstStart(turn, fact.outcome) : undefined
+    case 'querySampled':
+      state.hasSampledQuery = true
+      return
     case 'programUnready':
       return distrustLastCheck(turn)
     case 'timers':

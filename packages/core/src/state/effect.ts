@@ -47,8 +47,10 @@ export type Effect =
       readonly replays?: true
       /** Set if the rehearsal also counts the data. */
       readonly counts?: CountOrder
-      /** Set if the rehearsal only replays a sample of the entries. */
+      /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
       readonly isSample?: true
+      /** Set if such a rehearsal has no entries to replay. */
+      readonly skipsEntries?: true
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
   | { readonly effect: 'cancelRehearsal'; readonly id: number }

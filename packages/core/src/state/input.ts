@@ -101,6 +101,8 @@ export type Fact =
       readonly version: number
       readonly outcome: 'finished' | 'interrupted' | 'stopped'
     }
+  /** The peer has sampled its first query of a class since its start. */
+  | { readonly fact: 'querySampled' }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**

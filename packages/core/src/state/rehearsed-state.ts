@@ -43,7 +43,7 @@ export interface RehearsedState {
   readonly overlaps?: true
   /** Why it will not, although the authors allow that. */
   readonly whyNoOverlap?: string
-  /** Set if the rehearsal only replayed a sample of the entries. It has then measured no time and no size. */
+  /** Set if the rehearsal only replayed samples of entries or queries. It has then measured no time and no size. */
   readonly isSample?: true
 }
 
@@ -55,7 +55,7 @@ export function whyCaught(rehearsed: Pick<RehearsedState, 'count' | 'replay'> | 
   return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
 }
 
-/** The figures of a rehearsal that only replays a sample of the entries. */
+/** The figures of a rehearsal that only replays samples of entries or queries. */
 export const unmeasured = {
   isSample: true,
   pauseMs: 0,

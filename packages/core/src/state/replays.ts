@@ -13,9 +13,28 @@ export function whyNoReplay(state: Readonly<PeerState>, version: number): string
   const upgrade = lineage && upgradeAt(log, lineage, version)
   const { takesSnapshot, convertsState } = traitsOf(upgrade)
   if (convertsState && !takesSnapshot) return 'the service does not run on a copy'
-  if (!convertsState && upgrade?.transform !== 'none') return 'the new class does not get the stored entries'
   if (entryOf(log, version).descriptor.reverts !== undefined) return 'a revert waits for no replay'
   return trialPolicy(state, version).replay ? undefined : 'the authors have waived the replay'
+}
+
+/** Marks a rehearsal that only replays samples. */
+export interface SampleOrder {
+  readonly isSample: true
+  readonly skipsEntries?: true
+}
+
+/**
+ * Returns the order to replay the samples of a class, or undefined if there is nothing to replay.
+ *
+ * @param readsEntries whether the new code has a `readEntry` that gets the entries as they are
+ */
+export function toSampleOrder(
+  state: Readonly<PeerState>,
+  version: number,
+  readsEntries: boolean
+): SampleOrder | undefined {
+  if (whyNoReplay(state, version) !== undefined) return undefined
+  return readsEntries ? { isSample: true } : state.hasSampledQuery && { isSample: true, skipsEntries: true }
 }
 
 /** Keeps the result of a rehearsal. The journal has it too, because a restart loses the sample that has caught a release. */

@@ -103,6 +103,8 @@ export interface PeerState {
   oldStates: readonly OldState[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: Walk | undefined
+  /** Set if the peer has queries of its class to replay. A restart loses them. */
+  hasSampledQuery?: true
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
   /** The inconclusive result that the isolation alone causes at this peer: the program failed a rehearsal in this way, and then started for real. */

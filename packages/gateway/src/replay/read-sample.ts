@@ -13,11 +13,11 @@ interface Kept {
   readonly atMs: number
 }
 
-const routesMax = 200
+export const routesMax = 200
 const callersMax = 2
 /** A newer request replaces a kept one only after this time. That keeps the cost low on a busy route. */
-const refreshMs = 1000
-const ageMsMax = 7 * 86_400_000
+export const refreshMs = 1000
+export const ageMsMax = 7 * 86_400_000
 
 /** The names of assets change with each release. The replay loads those that the new pages name instead. */
 const assetPath = /\.(m?js|css|map|wasm|woff2?|[ot]tf|eot|ico|svg|png|jpe?g|gif|webp|avif)$/i

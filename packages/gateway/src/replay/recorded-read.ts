@@ -27,7 +27,7 @@ interface Recorded extends AnsweredRead {
 
 const bodyBytesMax = 2 * 1024 * 1024
 /** The replay has shorter limits of its own. */
-const hostCallMs = 60_000
+export const hostCallMs = 60_000
 const grpcType = 'application/grpc'
 const notTranslated = new Set([...bodyHeaders].filter(name => name !== 'instar-caller'))
 const noBytes = Buffer.alloc(0)

@@ -64,7 +64,7 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members
         : { simulationMsMax: breakpointMsMax, futureCommandMsMax: breakpointMsMax },
     members,
     outgoing,
-    now: Date.now,
+    now: () => request.replayAtMs ?? Date.now(),
     log: {
       info: (detail, message) => process.stdout.write(`${message} ${JSON.stringify(detail)}\n`),
       warn: (detail, message) => process.stderr.write(`${message} ${JSON.stringify(detail)}\n`)

@@ -226,6 +226,9 @@ function serve(): void {
 }
 
 function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall): Promise<Uint8Array> {
+  // A query that needs another peer is then refused with `Failed`, which does not stop its release (R23).
+  if (loaded?.replayAtMs !== undefined)
+    return Promise.reject(new CallError('Unreachable', { message: 'a replay reaches no peer', executed: 'no' }))
   if (channel === undefined || loaded?.scratch === true)
     return Promise.reject(new InstarError('HostFailed', 'A rehearsal cannot call other peers.'))
   // The peer adds the real chain id later. So on this channel, that header field is free for the contract id.

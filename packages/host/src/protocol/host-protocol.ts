@@ -115,7 +115,7 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>
   /**
-   * The kind of rehearsal, if any. `true` runs new code on an empty state, without calls to other peers. `copy` runs the transform on a
+   * The kind of rehearsal, if any. `true` answers calls on an empty state or in a replay, without calls to other peers. `copy` runs the transform on a
    * copy of the real state.
    */
   readonly scratch: boolean | 'copy'
@@ -127,6 +127,8 @@ export interface LoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 
   readonly back?: HostPlan
   /** The plan of the serving host. Set only for such a rehearsal, if the upgrade keeps the state as it is. */
   readonly running?: HostPlan
+  /** Set if the host answers replayed queries on a copy. `ctx.now()` returns this time, so that no entry expires between two versions. */
+  readonly replayAtMs?: number
   /** For tests: the process kills itself after this many commands, before it answers the last one. */
   readonly dieAfterCommand?: number
 }

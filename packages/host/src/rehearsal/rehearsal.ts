@@ -45,8 +45,7 @@ export async function rehearse<T>(
       try {
         await host.load(init.signal)
         await host.open({ signal: init.signal })
-        const call: Visited['call'] = (header, body, signal) => host.channel.request(header, body, { signal })
-        results.push(await work({ plan, facades: host.facades, call }))
+        results.push(await work(toVisited(host)))
         await host.drain()
         await host.close()
       } finally {
@@ -60,11 +59,18 @@ export async function rehearse<T>(
   }
 }
 
+/** Returns the part of an open host that takes calls. */
+export function toVisited({ plan, facades, channel }: HostProcess): Visited {
+  return { plan, facades, call: (header, body, signal) => channel.request(header, body, { signal }) }
+}
+
+type RehearsalKind = Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'>
+
 /** Starts a process with its state in `folder`. The process can read only the code of its plans, and write only to that folder. */
 async function startRehearsalHost(
   init: Omit<HostProcessInit, 'stateDirectory' | 'scratch' | 'reach'>,
   folder: string,
-  kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {},
+  kind: RehearsalKind = {},
   namespaces?: Namespaces
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
@@ -86,7 +92,8 @@ async function startRehearsalHost(
   })
 }
 
-interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
+/** The order to rehearse on a copy, with the means to make that copy. */
+export interface StateRehearsalInit extends RehearsalInit, StateRehearsal {
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
   /** The plan of the serving host, if the upgrade keeps the state as it is. */
@@ -158,7 +165,8 @@ function toReplay({ readCount, refused }: ReplayedEntries, { replays }: StateReh
   return { ...replay, differences: [{ kind: 'error', route: 'the new readEntry', words, isCaught: replays === true }] }
 }
 
-function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimits): Promise<CopiedState> {
+/** Has the serving host copy its state into `folder`. @throws NotTried */
+export function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimits): Promise<CopiedState> {
   const { signal, onProgress } = init
   onProgress({ stage: 'copying' })
   return init
@@ -170,13 +178,15 @@ function copyInto(folder: string, init: StateRehearsalInit, sample?: SampleLimit
     .catch((thrown: unknown) => Promise.reject(new NotTried(thrown)))
 }
 
-async function runOnCopy<T>(
+/** Runs `work` with a loaded process that can access only the copy in `folder`. @throws InstarError, NotTried */
+export async function runOnCopy<T>(
   init: StateRehearsalInit,
   folder: string,
-  work: (host: HostProcess) => Promise<T>
+  work: (host: HostProcess) => Promise<T>,
+  kind: RehearsalKind = { isCopy: true, ...defined({ back: init.back, running: init.running }) }
 ): Promise<T> {
-  const { back, running, signal, log } = init
-  const host = await startRehearsalHost(init, folder, { isCopy: true, ...defined({ back, running }) })
+  const { signal, log } = init
+  const host = await startRehearsalHost(init, folder, kind)
   try {
     // Prefer the host that answers calls, but only a little. A much lower priority would starve the rehearsal on a busy machine.
     setPriority(host.pid, getPriority() + 2)
@@ -188,11 +198,15 @@ async function runOnCopy<T>(
     return await work(host)
   } catch (thrown) {
     signal.throwIfAborted()
-    // If the process was killed from outside, for example by the kernel when memory ran low, the upgrade is not at fault.
-    const exit = host.alive ? undefined : await host.exited
-    if (exit?.signal === 'SIGKILL' && exit.watch === undefined) throw new NotTried(thrown)
+    if (await wasKilledFromOutside(host)) throw new NotTried(thrown)
     throw thrown
   } finally {
     await host.kill()
   }
+}
+
+/** Whether the process has ended through no fault of the upgrade, for example because the kernel ran out of memory. */
+export async function wasKilledFromOutside(host: HostProcess): Promise<boolean> {
+  const exit = host.alive ? undefined : await host.exited
+  return exit?.signal === 'SIGKILL' && exit.watch === undefined
 }

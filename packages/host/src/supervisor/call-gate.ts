@@ -10,6 +10,7 @@ export interface CallGateInit {
   readonly now: () => number
   /** Refused callers are asked to retry after this time. */
   readonly retryAfterMs: number
+  readonly onSucceeded?: (header: HostCallHeader, body: Uint8Array) => void
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
   /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'> | undefined
@@ -205,6 +206,7 @@ export class CallGate {
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
         health?.answered(window, header, now() - sentAt)
         call.resolve(result)
+        this.#init.onSucceeded?.(header, call.body)
       },
       (thrown: unknown) => {
         this.#running--

@@ -68,6 +68,7 @@ export interface HostProcessInit
     readonly isCopy?: boolean
     readonly back?: HostPlan
     readonly running?: HostPlan
+    readonly replayAtMs?: number
   }
 }
 

@@ -64,6 +64,11 @@ export class HostManager {
       now,
       retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
       health: init.health,
+      onSucceeded: (header, body) => {
+        const host = this.#serving?.host
+        // The gateway samples the reads of a program.
+        if (host !== undefined && host.plan.object.program === undefined) init.sample?.add(header, body, host.facades)
+      },
       onFailed: (header, error, elapsedMs) => this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host)
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))

@@ -1,9 +1,9 @@
 import { defined, type CallError, type HostPlan } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
-import type { ServiceExit, HealthWatch } from '@instar/driver'
+import type { ServiceExit, HealthWatch, HostCallHeader, SampledRead } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
+import type { FacadeDescription, OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
 import type { HoldLimits } from './call-queue.js'
 import { reachOfHost, type HostFolders } from './confinement.js'
 import type { Fault } from './fault-record.js'
@@ -43,6 +43,13 @@ export interface HostManagerInit extends SharedHostInit {
   readonly refuseCommands?: () => CallError | undefined
   /** Set at a peer of `instar dev`. Its hosts do not warm up, because an early switch matters more there than a short pause. */
   readonly dev?: { readonly inspectPort?: number | undefined } | undefined
+  /** Gets the successful calls of a class, and keeps some queries for the next replay. Default: no replay of queries. */
+  readonly sample?:
+    | {
+        add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void
+        reads(): readonly SampledRead[]
+      }
+    | undefined
   readonly queue?: Partial<HoldLimits>
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
   /** Callers are asked to retry after this time if no host is running. */

@@ -153,7 +153,7 @@ export class HostProcess {
       warmUpIn:
         this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
-      ...defined({ back: scratch?.back, running: scratch?.running, dieAfterCommand })
+      ...defined({ back: scratch?.back, running: scratch?.running, replayAtMs: scratch?.replayAtMs, dieAfterCommand })
     } as const
     this.sendMembers()
     try {

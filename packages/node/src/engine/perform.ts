@@ -200,12 +200,22 @@ export class Performer {
   }
 
   async #rehearseState(
-    { id, version, plan, back, roundTrip, replays, counts, isSample }: Extract<Effect, { effect: 'rehearseState' }>,
+    {
+      id,
+      version,
+      plan,
+      back,
+      roundTrip,
+      replays,
+      counts,
+      isSample,
+      skipsEntries
+    }: Extract<Effect, { effect: 'rehearseState' }>,
     cancelled: AbortSignal
   ): Promise<void> {
     const result = await this.#init.stateRehearsals.run(
       version,
-      { plan, ...defined({ back, roundTrip, replays, counts, isSample }) },
+      { plan, ...defined({ back, roundTrip, replays, counts, isSample, skipsEntries }) },
       AbortSignal.any([this.#init.signal, cancelled])
     )
     if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))

@@ -2,7 +2,7 @@
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
-import { ReadSample } from '@instar/gateway'
+import { QuerySample, ReadSample } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
   ContainerFiles,
@@ -73,6 +73,12 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   })
   const driver = chooseDriver(shared.host, programs)
   return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, sample, programs, driver }
+}
+
+/** Creates the sample of a class's queries. A peer of `instar dev` has none, because its author changes answers on purpose, and waits. */
+export function createQuerySample({ config, input }: Foundation): QuerySample | undefined {
+  if (!config.replay || config.dev !== undefined) return undefined
+  return new QuerySample(monoMs, () => input({ fact: 'querySampled' }))
 }
 
 function chooseDriver(classes: Driver, programs: Driver): Driver {

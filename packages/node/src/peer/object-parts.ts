@@ -15,7 +15,7 @@ import { Exceptions } from '../operator/status/exceptions.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
-import { createDrivers } from './drivers.js'
+import { createDrivers, createQuerySample } from './drivers.js'
 import type { Foundation } from './foundation.js'
 import { helloOf, revokedPeers, withoutMembers } from './hello.js'
 import { measureMachine } from './machine.js'
@@ -110,6 +110,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     onException,
     onFault: fault => events.emit('fault', fault),
     dev: config.dev,
+    sample: createQuerySample(foundation),
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,

@@ -27,7 +27,7 @@ import type { InconclusiveRehearsal } from '../../health/inconclusive.js'
 import { ensureClass } from './bundles.js'
 import { isCaught } from '../../hosting/judged-version.js'
 import { countOrderFor, reconcileCount } from '../../state/counts.js'
-import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
+import { acceptReplay, keepRehearsed, toSampleOrder, whyNoReplay, type SampleOrder } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
 import { inconclusiveWords } from '../../problems/obstacles.js'
@@ -42,7 +42,7 @@ import { isReady } from '../../problems/problems.js'
 // - If the replay or the count catches the release, the version counts as an inconclusive trial. The peer waits for a person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
-// A class without a transform needs no whole copy. If it has `readEntry`, the peer only replays a sample of the entries, which can catch it.
+// A class without a transform has nothing to measure. The peer only replays sampled entries and queries, which can catch it.
 //
 // Stopping a version also cancels its rehearsal (P1).
 
@@ -67,13 +67,13 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Wo
 function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined {
   const { state, now } = turn
   const { version, rehearsal } = progress
-  const isSample = needsSample(state, progress) || undefined
-  if (!(isSample ?? needsRehearsal(state, version)) || rehearsalOf(state, progress) !== undefined) return undefined
+  const sample = findSampleOrder(state, progress)
+  if (!(sample ?? needsRehearsal(state, version)) || rehearsalOf(state, progress) !== undefined) return undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-  const subject = upgrade?.transform === 'none' ? 'the new release' : 'its transform'
+  const subject = sample || upgrade?.transform === 'none' ? 'the new release' : 'its transform'
   const onCopy = 'on a copy of the state'
   const tried =
     rehearsal.cause === undefined
@@ -94,7 +94,7 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   if (!askSettled(turn, progress)) return tried ?? askingWords
   rehearsal.effect = nextEffectId(turn)
   const { stateVersion: _, ...plans } = plan
-  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...defined({ isSample }) })
+  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...sample })
   return tried ?? `testing ${subject} ${onCopy}`
 }
 
@@ -105,9 +105,14 @@ function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number):
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
 
-/** Whether the only test on the real state is a replay of sampled entries. */
-function needsSample(state: Readonly<PeerState>, { version, hasReadEntry }: VersionProgress): boolean {
-  return hasReadEntry === true && !needsRehearsal(state, version) && whyNoReplay(state, version) === undefined
+/** Returns the order for a replay of samples, if that is the only test on the real state. */
+function findSampleOrder(
+  state: Readonly<PeerState>,
+  { version, hasReadEntry }: VersionProgress
+): SampleOrder | undefined {
+  if (needsRehearsal(state, version)) return undefined
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  return upgrade && toSampleOrder(state, version, hasReadEntry === true && upgrade.transform === 'none')
 }
 
 /** Returns the last rehearsal on the current state, if it has measured the upgrade's pause and disk space. */
@@ -133,8 +138,10 @@ export interface RehearsedPlans {
   readonly replays?: true
   /** Set if the rehearsal also counts the data. */
   readonly counts?: CountOrder
-  /** Set if the rehearsal only replays a sample of the entries. */
+  /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
   readonly isSample?: true
+  /** Set if such a rehearsal has no entries to replay. */
+  readonly skipsEntries?: true
   readonly stateVersion: number
 }
 
@@ -215,7 +222,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
       count: reconcileCount(count, before?.count, countOrderFor(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // Only a replay of the same routes can clear a program that was caught. For a class, the operator's rehearsal reads all entries.
+    // Only a replay of the same routes can clear a release that was caught. The operator's rehearsal reads all entries of a class.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
     if (before !== undefined && isCaught(progress) && (skipped !== undefined || (missesRoute && !last.isOfEntries)))
       return keepRehearsed(turn, progress, { ...before, ...counted })
@@ -249,7 +256,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
 function maybeSkipSample(turn: Turn, progress: VersionProgress, cause: Words): void {
   const { state, now } = turn
   const { stateVersion } = state.host
-  if (!needsSample(state, progress) || stateVersion === undefined || rehearsalOf(state, progress) !== undefined) return
+  if (!findSampleOrder(state, progress) || stateVersion === undefined || rehearsalOf(state, progress) !== undefined)
+    return
   const skipped = `${sampleAttemptsMax} attempts failed: ${wholeWords(cause)}`
   const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
   Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })

@@ -13,7 +13,8 @@ export const replaySchema = z
     isOfEntries: z
       .literal(true)
       .optional()
-      .describe('Set for a class. Each read passes a stored entry to `readEntry`.'),
+      .describe('Set if a class has replayed no query. Each read then passes a stored entry to `readEntry`.'),
+    entries: z.int().min(0).optional().describe('The stored entries that a class has read before its queries.'),
     reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
     routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),

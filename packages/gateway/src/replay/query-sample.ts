@@ -1,0 +1,104 @@
+// The sample of a class's recent queries. Their arguments can be secrets, so the sample is never stored, logged or shown.
+
+import { CallError, isHttpCaller } from '@instar/core'
+import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
+import { fromEnvelope, offersQuery } from '@instar/host'
+import { decodeValue } from '@instar/simulator-runtime/codec'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { toProblem } from '../http/problem.js'
+import { toJsonText } from '../http/reply.js'
+import { callHeader } from '../http/route-request.js'
+import { ageMsMax, refreshMs, routesMax } from './read-sample.js'
+import { hostCallMs } from './recorded-read.js'
+
+/** One method serves many kinds of arguments, so the sample keeps more calls of it than of a program's route. */
+const callsMax = 4
+const argumentBytesMax = 16 * 1024
+const noBytes = Buffer.alloc(0)
+
+/** Keeps the newest successful queries of up to 200 methods, with four different calls each. */
+export class QuerySample {
+  readonly #methods = new RouteTable<RecordedQuery[]>(routesMax)
+  readonly #now: () => number
+  #onFirst: (() => void) | undefined
+
+  /**
+   * @param now returns monotonic milliseconds
+   * @param onFirst runs when the sample gets its first query
+   */
+  constructor(now: () => number, onFirst: () => void) {
+    this.#now = now
+    this.#onFirst = onFirst
+  }
+
+  /** Takes note of a call that has succeeded at a host with these facades. Ignores it unless it is a caller's query. */
+  add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void {
+    const { revision, method } = header
+    if (header.isProbe || body.byteLength > argumentBytesMax || !offersQuery(facades, revision, method)) return
+    const kept = this.#methods.use(`${method}/${revision}`, () => [])
+    const replaced = kept.find(each => each.isSameCall(header, body)) ?? kept[callsMax - 1]
+    const atMs = this.#now()
+    if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
+    if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
+    kept.unshift(new RecordedQuery(header, body, atMs))
+    this.#onFirst?.()
+    this.#onFirst = undefined
+  }
+
+  /** Returns the queries of the last seven days. Each method comes once before any comes again. */
+  reads(): SampledRead[] {
+    const methods = this.#methods.values()
+    return Array.from({ length: callsMax }, (_, at) => methods.flatMap(kept => kept[at] ?? []))
+      .flat()
+      .filter(({ atMs }) => this.#now() - atMs < ageMsMax)
+  }
+}
+
+/** A query of the sample. Its answer has the status and the JSON that an HTTP caller would get, so the rules for programs apply. */
+class RecordedQuery implements SampledRead {
+  readonly route: string
+  readonly revision: number
+  readonly atMs: number
+  readonly #header: HostCallHeader
+  readonly #body: Uint8Array
+
+  constructor({ version, className, method, revision, caller }: HostCallHeader, body: Uint8Array, atMs: number) {
+    this.route = method
+    this.revision = revision
+    this.atMs = atMs
+    this.#header = { ...callHeader({ version, className }, method, hostCallMs), revision, caller }
+    // The body can be a part of a much larger buffer.
+    this.#body = new Uint8Array(body)
+  }
+
+  isSameCall({ caller }: HostCallHeader, body: Uint8Array): boolean {
+    return caller === this.#header.caller && Buffer.compare(body, this.#body) === 0
+  }
+
+  hasSameCaller(other: SampledRead): boolean {
+    return #header in other && other.#header.caller === this.#header.caller
+  }
+
+  /** The peer checks the credentials of a class's callers, so a release cannot log them out. */
+  withoutCredentials(): undefined {
+    return undefined
+  }
+
+  follow(): undefined {
+    return undefined
+  }
+
+  async send({ host }: ReplayTarget, signal: AbortSignal): Promise<ReadAnswer> {
+    const { revision, method, caller } = this.#header
+    if (host === undefined || !offersQuery(host.facades, revision, method))
+      return { status: 404, contentType: '', body: noBytes }
+    try {
+      const bytes = await host.call(this.#header, this.#body, signal)
+      const body = Buffer.from(toJsonText(decodeValue(isHttpCaller(caller) ? fromEnvelope(bytes)[2] : bytes)))
+      return { status: 200, contentType: 'application/json', body, isTranslated: revision < host.plan.object.revision }
+    } catch (thrown) {
+      if (!(thrown instanceof CallError) || thrown.code === 'Unreachable' || signal.aborted) throw thrown
+      return { status: toProblem(thrown).status, contentType: '', body: noBytes }
+    }
+  }
+}

@@ -1,0 +1,127 @@
+// Replays the recent queries of a class, by the rules for programs (docs/concepts/health.md#the-replay). The running code answers them on
+// a copy of the state. The new code then upgrades that copy, and answers them too.
+//
+// The arguments can be secrets, so the peer drops all output and errors of these processes (R23). That is why the replay has a copy of its
+// own, and follows the rest of the rehearsal, whose errors the author needs. The copy is whole, because missing entries break good code.
+
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { caughtBy, type HostPlan, type Replay } from '@instar/core'
+import { sizeOfFolder } from '@instar/disk'
+import {
+  defaultPace,
+  learnBaseline,
+  rehearseOnCopy,
+  replayReads,
+  skippedReplay,
+  type ReplayTarget,
+  type SampledRead,
+  type StateRehearsalReport,
+  type StateRehearsalResult
+} from '@instar/driver'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { HostProcess } from '../supervisor/host-process.js'
+import { copyInto, runOnCopy, toVisited, wasKilledFromOutside, type StateRehearsalInit } from './rehearsal.js'
+
+interface QueryReplayInit extends StateRehearsalInit {
+  /** The plan of the serving host. */
+  readonly serving: HostPlan
+  readonly queries: readonly SampledRead[]
+}
+
+/** These limits keep a large state from delaying an upgrade that needs no other copy, such as an urgent patch. */
+const copyLimits = { bytesMax: 256 * 1024 * 1024, durationMsMax: 10_000 }
+const tooLarge = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
+
+/** A host has its data as soon as it is open. The wait only lets a busy moment of the machine pass. */
+const settleMs = 1000
+
+/** Ends a replay that can compare nothing. The message continues "because". */
+class Skipped extends Error {}
+
+/** Whether a host with these facades answers a method as a query. */
+export function offersQuery(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
+  const method = facades.find(each => each.revision === revision)?.methods.find(each => each.name === name)
+  return method?.kind === 'query' && method.disallowed === undefined
+}
+
+/** Replays the queries after a rehearsal, and adds the result to its report. It never fails the version, and never rejects. */
+export async function addQueryReplay(
+  init: QueryReplayInit,
+  report: StateRehearsalReport
+): Promise<StateRehearsalResult> {
+  const { scratch, stateDirectory, log, queries } = init
+  if (queries.length === 0 || caughtBy(report.replay) !== undefined) return { ok: true, report }
+  const withReplay = (replay: Replay): StateRehearsalReport => ({
+    ...report,
+    replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }
+  })
+  const measure = async (): Promise<number> => {
+    const bytes = await sizeOfFolder(stateDirectory)
+    if (init.isSample && bytes > copyLimits.bytesMax) throw new Skipped(tooLarge)
+    return bytes
+  }
+  const result = await rehearseOnCopy({ scratch: () => scratch, measure, log }, init, async (folder, signal) =>
+    withReplay(await replayOnCopy({ ...init, signal }, folder))
+  )
+  if (result.ok)
+    return { ok: true, report: { ...result.report, elapsedMs: report.elapsedMs + result.report.elapsedMs } }
+  const { code, cause } = result.error
+  if (cause instanceof Skipped) return { ok: true, report: withReplay(skippedReplay(cause.message)) }
+  if (code === 'DiskFull') return { ok: true, report: withReplay(skippedReplay('the disk has no room for a copy')) }
+  return { ...result, transient: true }
+}
+
+async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Replay> {
+  const { serving, plan, queries, signal } = init
+  const pace = { ...defaultPace, settleMs, signal }
+  const copy = { folder, replayAtMs: Date.now() }
+  const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
+    await makeCopy(init, folder)
+    init.onProgress({ stage: 'replaying recent requests' })
+    return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toTarget(host)))
+  }
+  const baselines = await learnBaseline(queries, onFreshCopy, pace)
+  if (baselines.length === 0) throw new Skipped('the running release answers no recent query well on the copy')
+  return withMutedHost(init, copy, 'the new release', async host => {
+    // An upgrade may disallow a method, or stop serving a version. Its signers have seen that.
+    const offered = baselines.filter(({ read }) => offersQuery(host.facades, read.revision, read.route))
+    if (offered.length === 0) return skippedReplay('the new release offers none of the recent queries')
+    return replayReads(offered, toTarget(host), pace, plan.object.revision !== serving.object.revision)
+  })
+}
+
+async function makeCopy(init: QueryReplayInit, folder: string): Promise<void> {
+  await rm(join(folder, 'state'), { recursive: true, force: true })
+  const late = init.isSample && AbortSignal.timeout(copyLimits.durationMsMax)
+  try {
+    await copyInto(folder, late ? { ...init, signal: AbortSignal.any([init.signal, late]) } : init)
+  } catch (thrown) {
+    throw late?.aborted ? new Skipped(tooLarge) : thrown
+  }
+}
+
+/** Opens the copy with the plan of `init`, for the time of `work`. No error of this function quotes the process (R23). */
+async function withMutedHost<T>(
+  init: StateRehearsalInit,
+  { folder, replayAtMs }: { readonly folder: string; readonly replayAtMs: number },
+  subject: string,
+  work: (host: HostProcess) => Promise<T>
+): Promise<T> {
+  const { signal } = init
+  const muted = { ...init, log: init.log.child({}, { level: 'silent' }), onException: undefined }
+  const openAndWork = async (host: HostProcess) => {
+    await host.open({ signal })
+    return { result: await work(host), wasKilled: await wasKilledFromOutside(host) }
+  }
+  const { result, wasKilled } = await runOnCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
+    signal.throwIfAborted()
+    throw new Skipped(`${subject} does not start on the copy`)
+  })
+  if (wasKilled) throw new Skipped(`${subject} was killed on the copy`)
+  return result
+}
+
+function toTarget(host: HostProcess): ReplayTarget {
+  return { connect: () => undefined, host: toVisited(host) }
+}
