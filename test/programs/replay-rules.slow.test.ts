@@ -4,9 +4,15 @@ import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'
 import { inspect } from 'node:util'
-import { toPattern } from '@instar/driver'
+import type { LeftOutCause } from '@instar/core'
+import { toPattern, type SampledRead } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { learnBaseline, replayReads } from '../../packages/driver/src/replay/replay.js'
+import {
+  excuseExpiredTokens,
+  learnBaseline,
+  replayReads,
+  withLeftOut
+} from '../../packages/driver/src/replay/replay.js'
 import type { AdmittedRequest } from '../../packages/gateway/src/http/admitted-request.js'
 import { parseRequestHead } from '../../packages/gateway/src/http/request-head.js'
 import { ReadSample } from '../../packages/gateway/src/replay/read-sample.js'
@@ -32,6 +38,8 @@ async function serve(site: Site) {
     if (isBlocked) return
     if (reply === isSlow) setTimeout(() => response.end('text'), 900)
     else if (typeof reply === 'number') response.writeHead(reply).end()
+    else if (typeof reply === 'string' && reply.startsWith('<multistatus'))
+      response.writeHead(207, { 'content-type': 'text/xml' }).end(reply)
     else if (typeof reply === 'string') response.writeHead(200, { 'content-type': 'text/html' }).end(reply)
     else if (reply !== hangs) response.end(JSON.stringify(reply))
   })
@@ -51,13 +59,30 @@ function add(sample: ReadSample, url: string, given: Record<string, string> = { 
   sample.add(request, { route: toPattern(head.path), revision: 1, endpoint: undefined })
 }
 
+interface Variant {
+  readonly passMs?: number
+  readonly headers?: Record<string, string>
+  /** How the old site has changed after the replay. */
+  readonly later?: Site
+}
+
 /** Replays each path of the old site at a site with these changes. A caught difference ends with "!". */
-async function differences(old: Site, changes: Site, passMs = pace.passMs): Promise<string[]> {
+async function differences(
+  old: Site,
+  changes: Site,
+  { passMs = pace.passMs, headers, later }: Variant = {}
+): Promise<string[]> {
   const sample = new ReadSample(() => 0)
-  for (const url of Object.keys(old)) add(sample, url)
+  for (const url of Object.keys(old)) add(sample, url, headers)
   const baselines = await learnBaseline(sample.reads(), async work => work(await serve(old)), pace)
   const replay = await replayReads(baselines, await serve({ ...old, ...changes }), { ...pace, passMs }, false)
-  return replay.differences.map(each => `${each.route} ${each.kind}${each.isCaught ? '!' : ''}`)
+  const confirmed = await excuseExpiredTokens(
+    replay,
+    baselines,
+    async work => work(await serve({ ...old, ...later })),
+    pace
+  )
+  return confirmed.differences.map(each => `${each.route} ${each.kind}${each.isCaught ? '!' : ''}`)
 }
 
 const long = 'x'.repeat(1000)
@@ -66,6 +91,8 @@ const styled = (link: string) => `<link rel=stylesheet href="${link}">`
 const loggedIn = (reply: Reply, stranger: Reply) => (headers: IncomingHttpHeaders) =>
   headers.cookie ? reply : stranger
 const firstThen = (first: Reply, later: Reply) => (_: unknown, count: number) => (count === 1 ? first : later)
+const multistatus = (status: number, name = '') =>
+  `<multistatus><name>${name}</name><status>HTTP/1.1 ${status}</status></multistatus>`
 const three = { '/a': 'text', '/b': 'text', '/c': 'text' }
 const account = { '/a': loggedIn(long, 302), '/b': loggedIn(long, 404), '/c': loggedIn([1], []), '/d': long }
 const loggedOut = { '/a': 302, '/b': 404, '/c': [] }
@@ -97,6 +124,8 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['a page that never had an end', { '/a': '<html><div>text' }, { '/a': '<html><div>' }],
   ['a size that varies by itself', { '/a': firstThen(long, 'text') }, { '/a': 'text' }],
   ['an empty list', { '/a': [1] }, { '/a': [] }, '/a emptyList!'],
+  ['a WebDAV list with another item', { '/a': multistatus(200) }, { '/a': multistatus(200, 'b') }],
+  ['a WebDAV list without a good item', { '/a': multistatus(200) }, { '/a': multistatus(404) }, '/a emptyList!'],
   ['a list that is null', { '/a': { data: { all: [1] } } }, { '/a': { data: { all: null } } }, '/a emptyList!'],
   ['a list that a read empties', { '/a': firstThen([1], []) }, { '/a': [] }],
   ['an empty list inside an item', { '/a': [{ tags: [1] }] }, { '/a': [{ tags: [] }] }],
@@ -131,11 +160,109 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
 })
 
 it('catches a slow route that now hangs, although ten times its time exceed a pass', async () => {
-  expect(await differences({ '/a': isSlow }, { '/a': hangs }, 8000)).toEqual(['/a error!'])
+  expect(await differences({ '/a': isSlow }, { '/a': hangs }, { passMs: 8000 })).toEqual(['/a error!'])
 })
 
 it('does not count a read for which it has no time', async () => {
-  expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, 100)).toEqual([])
+  expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, { passMs: 100 })).toEqual([])
+})
+
+describe('a caller with an Authorization header', () => {
+  const headers = { authorization: 'Basic secret' }
+  const guarded = (stranger: Reply) => (given: IncomingHttpHeaders) => (given.authorization ? long : stranger)
+  const api = { '/a': guarded(401), '/b': guarded(401) }
+  const locked = { '/a': 401, '/b': 401 }
+
+  it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
+    ['is locked out by 401', api, locked, '/a lockOut!'],
+    ['is locked out by 403', api, { '/a': 403, '/b': 403 }, '/a lockOut!'],
+    ['is locked out by a redirect to the login', { '/a': guarded(302) }, { '/a': 302 }, '/a lockOut!'],
+    ['is locked out of a site that accepted any password', { '/a': long }, locked, '/a lockOut!'],
+    ['is locked out although a public route still works', { ...api, '/c': 'text' }, locked, '/a lockOut!'],
+    ['is not locked out while a private route works', api, { '/a': 401 }, '/a refused'],
+    ['is not locked out by one new permission', three, { '/a': 403 }, '/a refused'],
+    ['is not locked out by routes that have moved', api, { '/a': 308, '/b': 308 }, '/a logout']
+  ])('%s', async ([, old, changes, ...found]) => {
+    expect(await differences(old, changes, { headers })).toEqual(found)
+  })
+
+  it('is only logged out if its token expires during the rehearsal', async () => {
+    expect(await differences({ ...api, '/c': 'text' }, locked, { headers, later: locked })).toEqual(['/a logout'])
+  })
+
+  it('stays locked out if the old release cannot check its token again', async () => {
+    expect(await differences(api, locked, { headers, later: { '/a': 503, '/b': 503 } })).toEqual(['/a lockOut!'])
+  })
+
+  it('is only logged out if its login depends on a cookie', async () => {
+    const both = { headers: { ...headers, cookie: 'secret' } }
+    expect(await differences({ '/a': loggedIn(long, 401) }, locked, both)).toEqual(['/a logout'])
+    expect(await differences(api, locked, both)).toEqual(['/a lockOut!'])
+  })
+})
+
+describe('a stranger', () => {
+  const menu = Array.from({ length: 30 }, (_, at) => `<a>Department ${at}</a>`).join('')
+  const page = (text: string, user = '') => `<script></script><div>${menu}<b>${user}</b></div><p>${text}</p>`
+  const diary = page('Dentist on Monday')
+  const shell =
+    '<title>Notes</title><script>start()</script><noscript>This application works only if you turn on JavaScript.</noscript><h1>Notes</h1>'
+  const notes = [{ title: 'Menu' }, { title: 'Diary' }]
+  type Case = [title: string, content: Reply, before: Reply, after: Reply]
+  const judge = ([, content, before, after]: Case) =>
+    differences({ '/a': loggedIn(content, before) }, { '/a': loggedIn(content, after) })
+
+  it.for<Case>([
+    ['a page that redirected', diary, 302, diary],
+    ['a page that was hidden', 'Salary: 5000', 404, 'Salary: 5000'],
+    ['a page that showed a login form', diary, page('<input type=password>'), diary],
+    ['a page with another account menu', `<nav>Ada</nav>Hello Ada${diary}`, 401, `<nav>Sign in</nav>${diary}`],
+    ['a calendar', multistatus(200, 'Dentist'), 401, multistatus(200, 'Dentist')],
+    ['private numbers', { total: 30 }, 401, { total: 30 }],
+    ['a private item of a public list', notes, notes.slice(0, 1), notes]
+  ])('must not get %s', async each => expect(await judge(each)).toEqual(['/a exposed!']))
+
+  it.for<Case>([
+    ['a login page in the same layout', diary, 302, page('Sign in with your company account')],
+    ['an application with its own login form', diary, 401, `${diary}<input type="password">`],
+    ['the bare layout', diary, 302, page('')],
+    ['an empty shell', shell, 302, shell],
+    ['a shell with a menu', page('<div id="root"></div>'), 401, page('<div id="root"></div>')],
+    ['an empty list', { kind: 'list', notes }, 401, { kind: 'list', notes: [] }],
+    ['a status word', { status: 'ok' }, 401, { status: 'ok' }],
+    ['a public page with a timer', page('took 1 ms'), page('took 2 ms'), page('took 1 ms')],
+    ['a page that had a rate limit', diary, 429, diary]
+  ])('may get %s', async each => expect(await judge(each)).toEqual([]))
+
+  it("must not get a page that lacks only the user's name", async () => {
+    const old = { '/a': loggedIn(page('Diary', 'Ada'), 302), '/b': loggedIn(page('Bills', 'Ada'), 302) }
+    expect(await differences(old, { '/a': page('Diary'), '/b': page('Members only') })).toEqual(['/a exposed!'])
+  })
+
+  it('may get a shell that all routes share, and content that another route has published', async () => {
+    const hidden = loggedIn(diary, 302)
+    expect(await differences({ '/a': hidden, '/b': hidden }, { '/a': diary, '/b': diary })).toEqual([])
+    expect(await differences({ '/a': hidden, '/b': diary }, { '/a': diary })).toEqual([])
+  })
+})
+
+it('says which routes it has left out, and why', async () => {
+  const site = { '/a': 'text', '/b': 401, '/c': 500, '/d': firstThen('text', 404), '/e': 'text' }
+  const sample = new ReadSample(() => 0)
+  for (const url of Object.keys(site)) add(sample, url)
+  const causes = new Map<SampledRead, LeftOutCause>()
+  const baselines = await learnBaseline(
+    sample.reads(),
+    async work => work(await serve(site)),
+    pace,
+    (read, cause) => causes.set(read, cause)
+  )
+  const replay = await replayReads(baselines.slice(0, 1), await serve(site), pace, false)
+  expect(withLeftOut(replay, sample.reads(), causes).leftOut).toEqual([
+    { cause: 'refused', count: 1, routes: ['/b'] },
+    { cause: 'fails', count: 2, routes: ['/c', '/d'] },
+    { cause: 'late', count: 1, routes: ['/e'] }
+  ])
 })
 
 describe('the sample', () => {

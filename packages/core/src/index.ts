@@ -312,7 +312,6 @@ export {
   type InconclusiveRehearsal
 } from './health/inconclusive.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf, whyInconclusive } from './hosting/judged-version.js'
-export { caughtBy, differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
 export {
   describeCounted,
   describeLoss,
@@ -326,6 +325,16 @@ export {
   type Loss
 } from './health/data-count.js'
 export { lastCountOf, listDeclaredDrops } from './state/counts.js'
+export {
+  caughtBy,
+  describeLeftOut,
+  differenceKinds,
+  leftOutCauses,
+  type Difference,
+  type DifferenceKind,
+  type LeftOutCause,
+  type Replay
+} from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
 export type { CallFigures, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'

@@ -16,12 +16,14 @@ import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
 import { Listener } from '../src/http/listener.js'
 import type { Served } from '../src/http/route-request.js'
 import type { HttpSettings } from '../src/http/settings.js'
+import type { ReadSample } from '../src/replay/read-sample.js'
 import type { Router } from '../src/rpc/router.js'
 import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {
   readonly settings?: Partial<HttpSettings>
   readonly holdMs?: number
+  readonly sample?: ReadSample
   readonly refusal?: CallError
   /** Default: the program answers with the request's URL and headers. */
   readonly program?: RequestListener
@@ -55,6 +57,7 @@ export async function startListener({
   settings,
   holdMs = 60_000,
   refusal,
+  sample,
   program = echo,
   grpcPort,
   serving = served,
@@ -74,7 +77,7 @@ export async function startListener({
   open()
   const outcomes: string[] = []
   const listener = new Listener({
-    ...{ limits, holdMs, keys, access, programGate: gate, log: pino({ enabled: false }) },
+    ...{ limits, holdMs, keys, access, sample, programGate: gate, log: pino({ enabled: false }) },
     settings: { address: '0', ...settings },
     served: () => serving,
     isProgram: () => true,

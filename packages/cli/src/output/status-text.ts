@@ -1,5 +1,6 @@
 import {
   channelOf,
+  describeLeftOut,
   durationWords,
   hasService,
   isDirect,
@@ -456,9 +457,10 @@ const differencesMax = 10
 /** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
 export function replayLines(
   label: string,
-  { reads, sampled = reads, skipped, differences, isAccepted, isOfEntries }: Replay
+  { reads, sampled = reads, skipped, differences, isAccepted, isOfEntries, leftOut = [] }: Replay
 ): string[] {
-  if (skipped !== undefined) return [`${label}nothing was replayed, because ${skipped}`]
+  const gaps = leftOut.map(each => `${' '.repeat(label.length)}left out: ${describeLeftOut(each)}`)
+  if (skipped !== undefined) return [`${label}nothing was replayed, because ${skipped}`, ...gaps]
   const found = differences.length === 0 ? 'no difference' : `${plural(differences.length, 'difference')}:`
   const mark = isAccepted ? ' (caught, and accepted)' : ' (caught)'
   const lines = differences
@@ -468,7 +470,7 @@ export function replayLines(
   const subject = isOfEntries
     ? `${reads} stored ${reads === 1 ? 'entry' : 'entries'}`
     : `${reads} of ${plural(sampled, 'recent read')}`
-  return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line)]
+  return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line), ...gaps]
 }
 
 const lossMarks = { authors: 'declared by the authors', operator: 'approved' }

@@ -4,10 +4,13 @@
 // The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
 
 import type { Reason } from '../reason.js'
+import { plural } from '../words.js'
 
 /** The ways in which the new release can answer otherwise than the running one, the worst first, with the words for other peers. */
 const differenceWords = {
+  exposed: 'a stranger gets private content',
   error: 'a route fails',
+  lockOut: 'callers are locked out',
   missingAsset: 'a page lacks a script or stylesheet',
   emptyList: 'a list is empty',
   shrunk: 'an answer has under a tenth of its bytes',
@@ -36,6 +39,30 @@ export interface Difference {
   readonly isCaught: boolean
 }
 
+/** The causes for which a replay leaves out a sampled route. The words continue "2 routes". */
+const leftOutWords = {
+  refused: 'whose login does not work on the copy',
+  fails: 'on which the running release fails on the copy',
+  hangs: 'on which the running release streams or hangs',
+  harmful: 'that may block the service or end a session',
+  future: 'that only a future translator serves',
+  late: 'for which the time was too short'
+} as const
+
+/** Why a replay has compared no read of a route. */
+export type LeftOutCause = keyof typeof leftOutWords
+
+/** All causes for which a replay leaves out a route. */
+export const leftOutCauses = Object.keys(leftOutWords) as LeftOutCause[]
+
+/** The sampled routes that a replay has left out for one cause. */
+export interface LeftOut {
+  readonly cause: LeftOutCause
+  readonly count: number
+  /** Only the first few. */
+  readonly routes: readonly string[]
+}
+
 /** The result of a replay. */
 export interface Replay {
   /** Set if a class has replayed no query. Each read then passes one stored entry to `readEntry`. */
@@ -48,6 +75,8 @@ export interface Replay {
   readonly routes?: readonly string[] | undefined
   /** The size of the sample. Its other reads failed at the running release, or there was no time for them. */
   readonly sampled?: number | undefined
+  /** Absent if a read of each sampled route was compared. */
+  readonly leftOut?: readonly LeftOut[] | undefined
   /** Why no read was compared. */
   readonly skipped?: string | undefined
   /** The worst first, and at most one of each kind for a route. */
@@ -85,4 +114,10 @@ export function describeDifferences(differences: readonly Difference[]): Reason 
     words: `${lead} ${[...kinds].join('; ')}`,
     withOutput: `${lead} ${[...shown, ...more].join('; ')}`
   }
+}
+
+/** Returns a phrase such as "1 route for which the time was too short (GET /report)". */
+export function describeLeftOut({ cause, count, routes }: LeftOut): string {
+  const more = count > shownMax ? ` and ${count - shownMax} more` : ''
+  return `${plural(count, 'route')} ${leftOutWords[cause]} (${routes.slice(0, shownMax).join(', ')}${more})`
 }

@@ -6,6 +6,7 @@ import { Parser } from 'htmlparser2'
 import { reader } from 'protons-runtime'
 import type { Visited } from '../driver.js'
 import { toPattern } from '../routes.js'
+import { digestPage, digestValue, digestXml, type Content } from './content.js'
 
 /** A release that runs on the copy. */
 export interface ReplayTarget {
@@ -24,6 +25,8 @@ export interface SampledRead {
   hasSameCaller(other: SampledRead): boolean
   /** Returns the same request as a stranger would send it. Undefined if it has no credentials. */
   withoutCredentials(): SampledRead | undefined
+  /** Returns the request without its cookies, or itself if it has none. Undefined if it has no `Authorization` header. */
+  withAuthorizationOnly?(): SampledRead | undefined
   /** Returns the request with which a browser loads a link of this page. Undefined for a link to another site. */
   follow(link: string, base: string | undefined): SampledRead | undefined
   /** Rejects if the release gives no answer before `signal` aborts. */
@@ -47,6 +50,8 @@ export interface Summary {
   readonly bytes: number
   /** The types at each path of a JSON or gRPC answer, such as `.orders[].total`. The path of the whole answer is empty. */
   readonly fields: ReadonlyMap<string, ReadonlySet<string>>
+  /** Absent if there was no answer, and for a script or stylesheet. */
+  readonly content?: Content | undefined
   /** The route of a script or stylesheet that the page names, and that the release does not serve. */
   readonly missingAsset?: string | undefined
   /** Whether the answer is a page that ends in the middle of its content. */
@@ -74,15 +79,35 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
   const fields = new Map<string, Set<string>>()
   if (answer === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
   const { status, body, isTranslated } = answer
-  addFields(fields, parseContent(answer), '', 0)
+  const value = parseContent(answer)
+  // WebDAV lists its results with a status for each.
+  addFields(fields, value ?? (status === 207 ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : undefined), '', 0)
+  const content = digestAnswer(answer, value)
   const html = isSuccess(answer) && isPage(answer) ? body.toString() : ''
   const missingAsset = await findMissingAsset(read, html, send, served)
-  return { status, elapsedMs, bytes: body.byteLength, fields, missingAsset, breaksOff: breaksOff(html), isTranslated }
+  return {
+    status,
+    elapsedMs,
+    bytes: body.byteLength,
+    fields,
+    content,
+    missingAsset,
+    breaksOff: breaksOff(html),
+    isTranslated
+  }
 }
 
 /** Returns the content of a JSON or gRPC answer, or undefined for any other answer. Many servers do not label their JSON. */
 export function parseContent({ contentType, body }: Answer): unknown {
   return contentType.startsWith('application/grpc') ? fromProtobuf(body, 0) : maybeParseJson(body.toString())
+}
+
+function digestAnswer(answer: Answer, value: unknown): Content | undefined {
+  if (value !== undefined) return digestValue(value)
+  if (/javascript|text\/css/i.test(answer.contentType)) return undefined
+  const text = answer.body.toString()
+  if (isPage(answer)) return digestPage(text)
+  return /[/+]xml/i.test(answer.contentType) ? digestXml(text) : digestValue(text)
 }
 
 function addFields(fields: Map<string, Set<string>>, value: unknown, path: string, depth: number): void {

@@ -10,18 +10,31 @@ export interface Baseline {
   readonly old: readonly Summary[]
   /** The running release's answer to the same request without its credentials. */
   readonly stranger?: Summary | undefined
+  /** Whether the read has an `Authorization` header, and needs no cookie beside it. A proxy's login leaves such a header too. */
+  readonly isAuthorized?: boolean
 }
 
 /** The same, with the answer of the new release. */
 export interface Compared extends Baseline {
   readonly next: Summary
+  /** Whether the new release gives the private content of this read to a stranger. */
+  readonly isExposed?: boolean
 }
 
 type Finding = readonly [kind: DifferenceKind, words: string]
 
 const slowMsMin = 250
 const differencesMax = 50
-const caughtKinds = new Set<DifferenceKind>(['error', 'missingAsset', 'emptyList', 'shrunk', 'slow', 'mostRoutesGone'])
+const caughtKinds = new Set<DifferenceKind>([
+  'exposed',
+  'error',
+  'lockOut',
+  'missingAsset',
+  'emptyList',
+  'shrunk',
+  'slow',
+  'mostRoutesGone'
+])
 
 /** Returns the differences of a replay, the worst first. @param hasNewContract makes a translator's lost or retyped field count (R10) */
 export function differencesOf(all: readonly Compared[], hasNewContract: boolean): Difference[] {
@@ -31,8 +44,15 @@ export function differencesOf(all: readonly Compared[], hasNewContract: boolean)
     const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
     found.set(`${kind} ${route}`, { kind, route, words, isCaught })
   }
-  if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'shows that callers are logged out'])
-  const others = all.filter(each => !loggedOut.includes(each))
+  for (const each of all) if (each.isExposed === true) add(each, ['exposed', 'shows private content without a login'])
+  const lockedOut = findLockedOut(all, loggedOut)
+  if (lockedOut[0] !== undefined)
+    add(lockedOut[0], [
+      'lockOut',
+      `shows that callers with an Authorization header are locked out (status ${lockedOut[0].next.status})`
+    ])
+  else if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'shows that callers are logged out'])
+  const others = all.filter(each => !loggedOut.includes(each) && !lockedOut.includes(each))
   const routes = [...Map.groupBy(others, each => each.read.route).values()]
   const gone = routes.filter(reads => reads.every(each => isGone(each.next)))
   if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
@@ -41,8 +61,13 @@ export function differencesOf(all: readonly Compared[], hasNewContract: boolean)
     const finding = compare(each.old, each.next)
     if (finding !== undefined) add(each, finding)
   }
+  return sortDifferences([...found.values()]).slice(0, differencesMax)
+}
+
+/** Returns the differences with the worst first. */
+export function sortDifferences(differences: readonly Difference[]): Difference[] {
   const rank = ({ kind, isCaught }: Difference): number => differenceKinds.indexOf(kind) - (isCaught ? 100 : 0)
-  return [...found.values()].sort((a, b) => rank(a) - rank(b)).slice(0, differencesMax)
+  return differences.toSorted((a, b) => rank(a) - rank(b))
 }
 
 /** Returns the worst way in which an answer differs from all the `old` ones, which have succeeded. */
@@ -115,13 +140,32 @@ function nameOf(path: string): string {
 function isLoggedOut(compared: Compared, all: readonly Compared[]): boolean {
   if (!isPrivate(compared) || !looksLikeStranger(compared)) return false
   const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivate(each))
-  const isStillIn = own.some(({ old, next }) => isSuccess(next) && findLoss(old, next) === undefined)
+  const isStillIn = own.some(each => isStillAccepted(each, each.next))
   // Empty lists alone prove no logout, because lost data looks the same.
   return !isStillIn && own.some(each => looksLikeStranger(each) && compare(each.old, each.next)?.[0] !== 'emptyList')
 }
 
+/** Returns the refused reads, if the new release accepts no `Authorization` header. Unlike a session, a password must outlive an upgrade. */
+function findLockedOut(all: readonly Compared[], loggedOut: readonly Compared[]): Compared[] {
+  const authorized = all.filter(each => each.isAuthorized === true)
+  const refused = authorized.filter(
+    each =>
+      [401, 403].includes(each.next.status) || (loggedOut.includes(each) && each.next.status === each.stranger?.status)
+  )
+  const accepted = authorized.filter(each => isSuccess(each.next) && !refused.includes(each))
+  if (accepted.length === 0) return refused
+  // Clients also send the header to public routes, which ignore it. Beside those, only a 401 shows that the credentials are the cause.
+  const arePublic = accepted.every(each => !isPrivate(each) && each.stranger?.bytes === each.old[0]?.bytes)
+  return arePublic && refused.some(each => each.next.status === 401) ? refused : []
+}
+
+/** Whether a release accepts the credentials of a read, to judge by this later answer. */
+export function isStillAccepted({ old }: Baseline, later: Summary): boolean {
+  return isSuccess(later) && findLoss(old, later) === undefined
+}
+
 /** Whether the running release gives a stranger much less than this caller. */
-function isPrivate({ old, stranger }: Baseline): boolean {
+export function isPrivate({ old, stranger }: Baseline): boolean {
   return stranger !== undefined && (!isSuccess(stranger) || findLoss(old, stranger) !== undefined)
 }
 

@@ -3,13 +3,25 @@
 // 1. The running release answers each read twice, which shows what varies by itself, and once without its credentials.
 // 2. After the migration, the new release answers the reads that went well both times.
 // 3. Ten seconds later, it answers those again that differed, because many programs still load their data when they are ready.
+// 4. It answers the reads with private content without their credentials.
+// 5. If it has locked callers out, the running release answers them once more, because their tokens may have expired meanwhile.
 //
-// Each pass has a time limit, so that all of them together take under a minute. A read for which a pass has no time counts for nothing.
+// Each pass has a time limit, so that all of them together take about a minute. A read for which a pass has no time counts for nothing.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Replay } from '@instar/core'
+import type { LeftOutCause, Replay } from '@instar/core'
 import { isSuccess, summarise, type ReplayTarget, type SampledRead, type Send, type Summary } from './answer.js'
-import { compare, differencesOf, isRefusal, type Baseline, type Compared } from './differences.js'
+import {
+  compare,
+  differencesOf,
+  isPrivate,
+  isRefusal,
+  isStillAccepted,
+  sortDifferences,
+  type Baseline,
+  type Compared
+} from './differences.js'
+import { findPrivateContent, isExposed, type PrivateContent } from './private-content.js'
 
 /** The time limits of a replay, and the signal that ends it. */
 export interface Pace {
@@ -29,27 +41,33 @@ export const defaultPace = { passMs: 7000, hangMs: 3000, headStartMs: 250, settl
 /** Starts the running release on the copy for the time of `work`. With `isFresh`, it first makes a new copy. */
 type WithRunning = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
+/** Gets each read that the running release does not answer well, with the cause. A later call for the same read corrects the cause. */
+type OnLeftOut = (read: SampledRead, cause: LeftOutCause) => void
+
 const attemptsMax = 3
+const leftOutRoutesMax = 10
 
 /** Learns how the running release answers. If a read has blocked the program or ended a session, this starts over without that read. */
 export async function learnBaseline(
   sample: readonly SampledRead[],
   withRunning: WithRunning,
-  pace: Pace
+  pace: Pace,
+  onLeftOut?: OnLeftOut
 ): Promise<Baseline[]> {
   let spentMs = 0
   for (let [reads, attempt] = [sample, 1]; ; attempt++) {
     const { baselines, harmful } = await withRunning(target => {
       const begunMs = performance.now()
-      return askRunning(reads, target, pace).finally(() => (spentMs += performance.now() - begunMs))
+      return askRunning(reads, target, pace, onLeftOut).finally(() => (spentMs += performance.now() - begunMs))
     }, attempt > 1)
+    for (const read of harmful) onLeftOut?.(read, 'harmful')
     reads = reads.filter(each => !harmful.includes(each))
     const mayRepeat = reads.length > 0 && attempt < attemptsMax && spentMs < 1.5 * pace.passMs
     if (harmful.length === 0 || !mayRepeat) return baselines
   }
 }
 
-async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, pace: Pace) {
+async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, pace: Pace, onLeftOut?: OnLeftOut) {
   const served = new Set<string>()
   const ask = async (read: SampledRead | undefined, signal: AbortSignal) =>
     read && summarise(read, senderOf(target, pace.hangMs, signal), served)
@@ -66,11 +84,19 @@ async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, p
   )
     return { baselines: [], harmful: reads.filter(read => read.route === hung.route) }
   const second = await runPass(wentWell(first), pace, ask)
+  for (const [read, answer] of [...first, ...second])
+    if (!isSuccess(answer)) onLeftOut?.(read, isRefusal(answer) ? 'refused' : answer.status === 0 ? 'hangs' : 'fails')
   const strangers = await runPass(wentWell(second), pace, (read, signal) => ask(read.withoutCredentials(), signal))
   // Without the stranger's answer, a logout could look like lost data.
   const known = wentWell(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
+  const withoutCookies = await runPass(known, pace, async (read, signal) => {
+    const bare = read.withAuthorizationOnly?.()
+    return bare === read ? second.get(read) : ask(bare, signal)
+  })
   const baselines = known.map(read => {
-    return { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
+    const baseline = { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
+    const bare = withoutCookies.get(read)
+    return { ...baseline, isAuthorized: bare !== undefined && isStillAccepted(baseline, bare) }
   })
   return { baselines, harmful: suspectedLogouts(wentWell(first), second) }
 }
@@ -110,7 +136,64 @@ export async function replayReads(
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
   if (compared.length === 0) return skippedReplay('the time was too short for any request')
   const routes = [...new Set(compared.map(each => each.read.route))]
-  return { reads: compared.length, routes, differences: differencesOf(compared, hasNewContract) }
+  const exposed = await findExposed(baselines, target, differing.length > 0 ? { ...pace, settleMs: 0 } : pace, served)
+  const judged = compared.map(each => ({ ...each, isExposed: exposed.includes(each.read) }))
+  return { reads: compared.length, routes, differences: differencesOf(judged, hasNewContract) }
+}
+
+/** Returns the reads whose private content a stranger gets twice. This comes last, because a program may ban a caller after refusals. */
+async function findExposed(baselines: readonly Baseline[], target: ReplayTarget, pace: Pace, served: Set<string>) {
+  const ask = async (content: PrivateContent, signal: AbortSignal) => {
+    const read = content.baseline.read.withoutCredentials()
+    const answer = read && (await summarise(read, senderOf(target, pace.hangMs, signal), served))
+    return answer !== undefined && isExposed(content, answer) ? content.baseline.read : undefined
+  }
+  const first = await runPass(findPrivateContent(baselines), pace, ask)
+  if (first.size > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
+  return [...(await runPass([...first.keys()], pace, ask)).values()]
+}
+
+/** Turns a lock-out into a logout if the running release now refuses those callers too. Call it after the new release has stopped. */
+export async function excuseExpiredTokens(
+  replay: Replay,
+  baselines: readonly Baseline[],
+  withRunning: WithRunning,
+  pace: Pace
+): Promise<Replay> {
+  const lockOut = replay.differences.find(each => each.kind === 'lockOut')
+  if (lockOut === undefined) return replay
+  const refused = baselines.filter(
+    each => each.isAuthorized === true && (isPrivate(each) || each.read.route === lockOut.route)
+  )
+  const served = new Set<string>()
+  const answers = await withRunning(
+    target =>
+      runPass(refused, pace, ({ read }, signal) => summarise(read, senderOf(target, pace.hangMs, signal), served)),
+    true
+  )
+  const answered = [...answers].filter(([, { status }]) => status > 0 && status < 500)
+  if (answered.length === 0 || answered.some(([baseline, answer]) => isStillAccepted(baseline, answer))) return replay
+  const logout = {
+    ...lockOut,
+    kind: 'logout',
+    words: 'has credentials that expired during the rehearsal',
+    isCaught: false
+  } as const
+  return { ...replay, differences: sortDifferences(replay.differences.map(each => (each === lockOut ? logout : each))) }
+}
+
+/** Adds the sampled routes of which no read was compared. A read without one of the `causes` came too late in a pass. */
+export function withLeftOut(
+  replay: Replay,
+  sample: readonly SampledRead[],
+  causes: ReadonlyMap<SampledRead, LeftOutCause>
+): Replay {
+  const missing = sample.filter(each => replay.routes?.includes(each.route) !== true)
+  const byRoute = new Map(missing.map(read => [read.route, causes.get(read) ?? 'late']))
+  const leftOut = [...Map.groupBy(byRoute, ([, cause]) => cause)].map(([cause, all]) => {
+    return { cause, count: all.length, routes: all.slice(0, leftOutRoutesMax).map(([route]) => route) }
+  })
+  return leftOut.length === 0 ? replay : { ...replay, leftOut }
 }
 
 /** Returns the result of a replay that has compared nothing. */

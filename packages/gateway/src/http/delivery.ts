@@ -49,6 +49,8 @@ export interface AnsweredRead {
   readonly endpoint: string | undefined
   /** The request of a gRPC call. */
   readonly message?: Uint8Array | undefined
+  /** The body of an HTTP request whose verb is not GET. */
+  readonly body?: Uint8Array | undefined
 }
 
 interface Attempts<T> {

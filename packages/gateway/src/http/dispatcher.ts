@@ -21,6 +21,9 @@ import { ProgramConnections } from './program-connections.js'
 import { callHeader, chooseVersion, noRoute, type Target } from './route-request.js'
 
 const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
+/** The safe verbs whose requests have a body. */
+const queryVerbs = new Set(['PROPFIND', 'REPORT', 'QUERY'])
+const sampledBodyBytesMax = 16 * 1024
 
 /**
  * Answers authorized HTTP requests. A request for the running version of a program is piped to that program. Any other request becomes a
@@ -52,7 +55,10 @@ export class Dispatcher {
       })
     // Buffer a small body before forwarding it. The request can then be resent, and a slow caller cannot delay an upgrade. Do not buffer a
     // chunked POST, which may be a two-way stream.
-    if (exchange.body === undefined && (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb)))
+    if (
+      exchange.body === undefined &&
+      (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb) || queryVerbs.has(verb))
+    )
       await exchange.read(this.#init.limits.repeatableBytesMax)
     await nextBatch()
     await this.#send(exchange, undefined)
@@ -123,10 +129,14 @@ export class Dispatcher {
   /** Leaves out redirects, because a GET that redirects is often an action, such as a login by a link. */
   #maybeSample(exchange: Exchange, { method, revision }: Target, route: string, status = 0): void {
     const { sample, endpoint } = this.#init
+    const { verb } = exchange.head
+    const body = verb === 'GET' ? undefined : exchange.body
     const isRead =
-      exchange.head.verb === 'GET' && exchange.announcedBytes === 0 && (method?.kind ?? 'query') === 'query'
+      verb === 'GET'
+        ? exchange.announcedBytes === 0 && (method?.kind ?? 'query') === 'query'
+        : queryVerbs.has(verb) && body !== undefined && body.byteLength <= sampledBodyBytesMax
     if (isRead && !exchange.isOwnCheck && ((status >= 200 && status < 300) || status === 304))
-      sample?.add(exchange, { route, revision, endpoint })
+      sample?.add(exchange, { route, revision, endpoint, body })
   }
 
   async #callHost(exchange: Exchange, target: Target, keyed: Keyed | undefined): Promise<Answer> {

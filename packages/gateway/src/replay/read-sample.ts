@@ -42,7 +42,7 @@ export class ReadSample {
 
   /** Takes note of a read that has succeeded. */
   add(request: AdmittedRequest, answered: AnsweredRead): void {
-    const { url, path, headers } = request.head
+    const { verb, url, path, headers } = request.head
     if (assetPath.test(path) || assetDestination.test(headers['sec-fetch-dest'] ?? '') || logoutUrl.test(url)) return
     const kept = this.#routes.use(answered.route, createList)
     const credentials = request.caller + credentialsOf(headers)
@@ -52,7 +52,7 @@ export class ReadSample {
     if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
     const { caller } = request
     const sent = request.headersWithout(droppedHeadersOf(headers.authorization ?? url))
-    const read = new RecordedRead({ ...answered, caller, credentials, url, headers: sent })
+    const read = new RecordedRead({ ...answered, caller, credentials, verb, url, headers: sent })
     kept.unshift({ read, credentials, atMs })
   }
 

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { get, type IncomingMessage } from 'node:http'
+import { request as startRequest, type IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, mainEndpoint, unlessAborted } from '@instar/core'
 import { toPattern, type Visited, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
@@ -20,6 +20,7 @@ interface Recorded extends AnsweredRead {
   readonly caller: string
   /** Equal for the reads of one user. */
   readonly credentials: string
+  readonly verb: string
   readonly url: string
   /** The headers as the program gets them, with alternating names and values. */
   readonly headers: readonly string[]
@@ -53,6 +54,13 @@ export class RecordedRead implements SampledRead {
     return headers.length < this.#recorded.headers.length ? new RecordedRead({ ...this.#recorded, headers }) : undefined
   }
 
+  withAuthorizationOnly(): SampledRead | undefined {
+    const { headers } = this.#recorded
+    if (valueOf(headers, 'authorization') === undefined) return undefined
+    if (valueOf(headers, 'cookie') === undefined) return this
+    return new RecordedRead({ ...this.#recorded, headers: without(headers, new Set(['cookie'])) })
+  }
+
   follow(link: string, base = ''): SampledRead | undefined {
     const { url, headers } = this.#recorded
     const hosts = [valueOf(headers, 'host') ?? 'localhost', valueOf(headers, 'x-forwarded-host')]
@@ -61,8 +69,10 @@ export class RecordedRead implements SampledRead {
     return new RecordedRead({
       ...this.#recorded,
       route: toPattern(asset.pathname),
+      verb: 'GET',
+      body: undefined,
       url: asset.pathname + asset.search,
-      headers: [...without(headers, new Set(['accept', 'sec-fetch-dest'])), 'accept', '*/*']
+      headers: [...without(headers, new Set(['accept', 'sec-fetch-dest', 'content-length'])), 'accept', '*/*']
     })
   }
 
@@ -82,9 +92,18 @@ export class RecordedRead implements SampledRead {
   }
 }
 
-async function askHttp({ url, headers }: Recorded, socket: Socket, signal: AbortSignal): Promise<ReadAnswer> {
-  const all = valueOf(headers, 'host') === undefined ? [...headers, 'host', 'localhost'] : headers
-  const request = get({ path: url, headers: all, signal, createConnection: () => socket })
+async function askHttp(
+  { verb, url, headers, body }: Recorded,
+  socket: Socket,
+  signal: AbortSignal
+): Promise<ReadAnswer> {
+  const all = valueOf(headers, 'host') === undefined ? [...headers, 'host', 'localhost'] : [...headers]
+  // Many WebDAV servers cannot read a chunked body.
+  if (body !== undefined && valueOf(headers, 'content-length') === undefined)
+    all.push('content-length', `${body.byteLength}`)
+  const request = startRequest({ method: verb, path: url, headers: all, signal, createConnection: () => socket }).end(
+    body
+  )
   // `once` reports the errors before the response, and the loop those after it.
   request.on('error', () => undefined)
   const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
@@ -115,10 +134,13 @@ async function askGrpc(read: Recorded, socket: Socket, signal: AbortSignal): Pro
   }
 }
 
-function translatedMethod({ endpoint, revision, url, message }: Recorded, host: Visited): RoutedMethod | undefined {
+function translatedMethod(
+  { endpoint, revision, verb, url, message }: Recorded,
+  host: Visited
+): RoutedMethod | undefined {
   const facade = host.facades.find(each => each.revision === revision && each.role === 'past')
   if (facade === undefined || endpoint !== undefined) return undefined
-  return ContractRoutes.of(facade).find(message === undefined ? 'GET' : 'POST', url.replace(/\?.*/s, ''))
+  return ContractRoutes.of(facade).find(message === undefined ? verb : 'POST', url.replace(/\?.*/s, ''))
 }
 
 async function askTranslator(

@@ -1,4 +1,4 @@
-import { inconclusiveRehearsals, differenceKinds, lossKinds } from '@instar/core'
+import { inconclusiveRehearsals, differenceKinds, leftOutCauses, lossKinds } from '@instar/core'
 import * as z from 'zod'
 
 const differenceSchema = z.object({
@@ -18,6 +18,11 @@ export const replaySchema = z
     reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
     routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
+    leftOut: z
+      .array(z.object({ cause: z.enum(leftOutCauses), count: z.int().min(1), routes: z.array(z.string()).readonly() }))
+      .readonly()
+      .optional()
+      .describe('The sampled routes of which no read was compared. Each cause lists its first ten routes.'),
     skipped: z.string().optional().describe('Why no read was compared.'),
     differences: z.array(differenceSchema).readonly().describe('The worst first.'),
     isAccepted: z.literal(true).optional().describe('Set if an approval or a resume has accepted a caught release.')

@@ -1,0 +1,78 @@
+// Reduces a response to checksums of its phrases, so that a replay can recognise private content without keeping it.
+// A *phrase* is a line of text, or a JSON value with its key.
+
+import { crc32 } from 'node:zlib'
+
+/** The content of a response. */
+export interface Content {
+  /** The checksums of the first phrases. */
+  readonly phrases: Int32Array
+  /** Whether the response may have further phrases. */
+  readonly isCut: boolean
+  /** Set for HTML. A `shell` gets its content from its scripts, and a `login` page has a password field. */
+  readonly page?: 'plain' | 'scripted' | 'shell' | 'login'
+}
+
+const phrasesMax = 2000
+const depthMax = 16
+/** A page with a script and less text than this is a shell. */
+const shellCharactersMax = 40
+const layoutTags = new Set('title script style noscript template svg nav header footer aside button label'.split(' '))
+const emptyMountPoint = /\bid=["']?(app|root|__next|__nuxt)\b[^<>]{0,200}>\s*<\/|<app-root/
+/** Greetings, account links, placeholders and status words are no content. */
+const stockPhrase =
+  /^((hi|hello|welcome|loading|please wait|(logged|signed) in)\b.{0,20}|(log|sign) ?out|ok|up|pong|healthy|success)$/i
+
+/** Whether the phrase with this checksum contains a digit. */
+export function hasDigit(checksum: number): boolean {
+  return (checksum & 1) === 1
+}
+
+/** Returns the content of a parsed JSON or gRPC response, or of a plain text. */
+export function digestValue(whole: unknown): Content {
+  const phrases = new Set<number>()
+  const visit = (value: unknown, key: string, depth: number): void => {
+    if (typeof value === 'string' || typeof value === 'number') addPhrases(phrases, String(value), key)
+    else if (typeof value === 'object' && value !== null && depth < depthMax && phrases.size < phrasesMax)
+      for (const [name, each] of Object.entries(value)) visit(each, Array.isArray(value) ? key : name, depth + 1)
+  }
+  visit(whole, '', 0)
+  return { phrases: Int32Array.from(phrases), isCut: phrases.size >= phrasesMax }
+}
+
+/** Returns the content of an XML document. */
+export function digestXml(xml: string): Content {
+  return digestValue(xml.replace(/<(?!!\[CDATA)[^<>]*>/g, '\n'))
+}
+
+/** Returns the content of a page, without its navigation and its code. */
+export function digestPage(html: string): Content {
+  const text = extractText(html)
+  const content = digestValue(text)
+  if (/\btype=["']?password/i.test(html)) return { ...content, page: 'login' }
+  if (!/<script/i.test(html)) return { ...content, page: 'plain' }
+  const isShell = emptyMountPoint.test(html) || text.replace(/\s+/g, '').length < shellCharactersMax
+  return { ...content, page: isShell ? 'shell' : 'scripted' }
+}
+
+function addPhrases(phrases: Set<number>, text: string, key: string): void {
+  for (const [line] of text.matchAll(/\S.*/g)) {
+    if (phrases.size >= phrasesMax) return
+    const phrase = line.trimEnd()
+    if (/[\p{L}\d]/u.test(phrase) && !stockPhrase.test(phrase))
+      phrases.add((crc32(`${key.slice(0, 80)} ${phrase}`) << 1) | Number(/\d/.test(phrase)))
+  }
+}
+
+/** Returns one line for each text between two tags. This needs no tree, so its time is linear for any page. */
+function extractText(html: string): string {
+  const lines: string[] = []
+  let skippedTag: string | undefined
+  for (const [, slash, name = '', text] of html.matchAll(/<(\/?)([\w-]*)[^<>]*>?|([^<]+)/g)) {
+    const tag = name.toLowerCase()
+    if (skippedTag !== undefined) skippedTag = slash === '/' && tag === skippedTag ? undefined : skippedTag
+    else if (text !== undefined) lines.push(text)
+    else if (slash === '' && layoutTags.has(tag)) skippedTag = tag
+  }
+  return lines.join('\n')
+}
