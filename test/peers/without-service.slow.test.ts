@@ -21,7 +21,7 @@ test('an author releases, reverts and backs up through a member without a servic
 
   // The first customer has only the vendor's peer to learn from.
   const customer = author.network.addPeer('customer')
-  await customer.start({ words: ['--http', '0', '--allow-programs'] })
+  await customer.start({ words: ['--http', '0', '--allow-programs', '--set', 'shareOutput=true'] })
   await vendor.until('sees the customer serve', ({ peers }) => peers[0]?.served !== undefined)
   expect(await http(customer, '/')).toBe('one')
   const mirror = author.network.addPeer('mirror')
@@ -32,6 +32,9 @@ test('an author releases, reverts and backs up through a member without a servic
   const released = await author.succeed(`release two ${quickly}`)
   expect(released).toContain('changed main.mjs')
   expect(released).toContain('committed at 1 of 1 live peers')
+  expect(released).toMatch(
+    /peer-2 (compared 1 of 1 recent read|skipped the rehearsal, because this peer has no sandbox)/
+  )
   expect(await http(customer, '/')).toBe('two')
   const bundlesAt = ({ dataDirectory }: typeof vendor) =>
     readdirSync(join(dataDirectory, 'bundles')).filter(each => /^[0-9a-f]{64}$/.test(each))

@@ -114,6 +114,9 @@ test(
     await runs(peer, 2)
     expect(await author.fail(2, 'service grant remove probe network')).toContain('first run `instar peer stop`')
     expect(await sh(peer, `${addLink}; cat /data/net`)).toBe(`added\n${readlinkSync('/proc/self/ns/net')}`)
-    expect(await author.succeed(`release compose.yaml ${quickly}`)).toContain('The rehearsal was skipped')
+    expect(await author.succeed(`release compose.yaml ${quickly}`)).toMatch(
+      /The rehearsal was skipped[^]*Not tested: \S+ skipped the rehearsal, because /
+    )
+    expect(await author.succeed('status')).toContain('because the rehearsal was skipped: ')
   }
 )

@@ -5,7 +5,9 @@ import { send, start } from './untested.js'
 test('an idle peer commits, says so, and reports the errors of later calls', { timeout: 120_000 }, async () => {
   const { author, peers } = await start(1)
   const [peer] = peers
-  expect(await author.succeed(`release fails ${quickly}`)).toContain('1 of 1 live peers. No call has tested it yet')
+  const released = await author.succeed(`release fails ${quickly}`)
+  expect(released).toContain('1 of 1 live peers. No call has tested it yet')
+  expect(released).toMatch(/Not tested: \S+ replayed nothing, because no recent read was sampled since the last start/)
   expect(await author.succeed('status --check')).toContain('untested v2: no call has tested it yet')
 
   await peer.stop()
@@ -21,6 +23,7 @@ test('an idle peer commits, says so, and reports the errors of later calls', { t
 
   const result = await author.succeed(`release fixed ${quickly} --json`)
   expect(JSON.parse(result.trim().split('\n').at(-1)!)).toMatchObject({ version: 3, done: true, untested: 1 })
+  expect(result).toContain('{"kind":"noSample","result":"untested","peers":1,')
   expect((await peer.control.rollOut(2)).outcome).toBe('complete')
   await send(peer, 20, 204)
   await peer.until('has tested the fix', ({ untested }) => untested === undefined)

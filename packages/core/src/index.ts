@@ -336,6 +336,14 @@ export {
   type Replay
 } from './health/replay.js'
 export { lastReplayOf } from './state/replays.js'
+export {
+  coverageSchema,
+  coverageStatements,
+  noReplayReasons,
+  type Coverage,
+  type CoverageKind
+} from './health/coverage.js'
+export { findRunningCoverage } from './state/running-coverage.js'
 export type { CallFigures, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
 export type { Now } from './now.js'

@@ -26,6 +26,7 @@ import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
+import { summariseCoverage } from '../output/coverage-text.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { lastLines } from '../output/why-text.js'
 
@@ -64,7 +65,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     const obstacle = obstacleOf(log, status) ?? tally.stop
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
-      const why = obstacle.trouble && (await askFailedPeer(obstacle.peer, options, io))
+      const why = obstacle.trouble && (await askPeer(obstacle.peer, options, io))
       const { peer, error, next } = withWholeError(obstacle, why)
       const words = `${counts.committed} of ${counts.peers} peers have committed version ${version}.`
       progress.close()
@@ -79,12 +80,17 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
       const { words, ...details } = tally.end
-      const differences = await differencesAt(peersGetting(log, status, version), version, options, io)
+      const peers = peersGetting(log, status, version)
+      const [differences, coverage] = await Promise.all([
+        differencesAt(peers, version, options, io),
+        coverageAt(log, peers, options, io)
+      ])
       progress.close()
       const answer = `It waits for consent at ${namePeers(asking)}. Each operator answers with instar peer approve; see instar status ${version}.`
       const remarks = { ...(asking.length > 0 && { asking }), ...(differences.length > 0 && { differences }) }
-      io.result({ ...counts, done: true, ...details, ...remarks }, () => [
+      io.result({ ...counts, done: true, ...details, ...remarks, ...(coverage.length > 0 && { coverage }) }, () => [
         io.style('green', words),
+        coverage.map(({ result, text }) => (result === 'tested' ? text : io.style('yellow', text))),
         differences.map(each => io.style('yellow', each)),
         asking.length === 0 ? [] : io.style('yellow', answer)
       ])
@@ -148,6 +154,16 @@ function untestedNote(untested: number, peers: number): string {
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} go on judging it.`
 }
 
+/** Says what was tested at the peers that have committed new code with the log's last version. */
+function coverageAt(log: VersionLog, peers: readonly PeerProgress[], options: PeerOptions, io: Io) {
+  const version = log.length
+  const changed = entryOf(log, version).descriptor.classes.flatMap(each =>
+    each.oldClass === undefined ? [] : each.newClass
+  )
+  const upgraded = peers.filter(each => each.floor >= version && changed.includes(each.class))
+  return summariseCoverage(upgraded, version, async peer => (await askPeer(peer, options, io))?.coverage)
+}
+
 const differingPeersMax = 5
 
 /** Returns a sentence for each thing that the peers' replays have named. It has the routes if that peer shares its output. */
@@ -158,15 +174,15 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   const distinct = found.filter((each, at) => found.findIndex(({ text }) => text === each.text) === at)
   return Promise.all(
     distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
-      const why = await askFailedPeer(peer, options, io)
+      const why = await askPeer(peer, options, io)
       return `It answers differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
     })
   )
 }
 
-/** Returns the explanation of the peer at which the version has failed or is inconclusive, with the output that it shares. */
-function askFailedPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
-  // The failure must be reported even if this question fails.
+/** Returns the explanation of a peer, with the output that it shares. */
+function askPeer(peer: string | undefined, options: PeerOptions, io: Io): Promise<Why | undefined> {
+  // The result of the roll-out must be reported even if this question fails.
   return withPeer(options, io, client => client.why(peer)).catch(() => undefined)
 }
 

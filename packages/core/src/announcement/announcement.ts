@@ -166,6 +166,8 @@ const announcementSchema = z.object({
   tested: versionNumber.optional(),
   /** The kinds of differences that the peer's last replay has found, only for display. */
   differences: z.object({ version: versionNumber, text: z.string().max(300) }).optional(),
+  /** What the peer has tested before its switch to the running version, only for display; see `coverageStatements`. */
+  coverage: z.string().max(40).optional(),
   /** Set if the peer has the rule `ask`. A version that waits for the answer has the code `approval`. */
   asks: z.literal(true).optional(),
   /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */

@@ -30,6 +30,8 @@ import {
   whyInconclusive
 } from '../hosting/judged-version.js'
 import { lastDifferencesOf } from '../state/replays.js'
+import { findRunningCoverage } from '../state/running-coverage.js'
+import { toCoverageLetters } from '../health/coverage.js'
 import { isDownWithOld } from '../hosting/supervise.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
@@ -60,6 +62,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
   // A member without a service claims the newest version, so that Instar 0.2.0 keeps no older one for it.
   const running = lineage === undefined ? log.length : state.running
   const served = servedRange(state)
+  const coverage = findRunningCoverage(state)
   const found = lastDifferencesOf(state)
   return {
     class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
@@ -80,6 +83,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
     ...pastFailuresOf(state),
     ...defined({ untested: untestedVersionOf(state), tested: state.tested, accepted: announcedSteps(state) }),
     ...(found && { differences: { version: found.version, text: show(found.reason).slice(0, reasonCharactersMax) } }),
+    ...(coverage && { coverage: toCoverageLetters(coverage) }),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }

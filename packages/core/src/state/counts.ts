@@ -62,9 +62,11 @@ export function approveLosses(turn: Turn, progress: VersionProgress): void {
 }
 
 /** Returns the count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
-export function lastCountOf(state: Readonly<PeerState>): (DataCount & { readonly version: number }) | undefined {
+export function lastCountOf(
+  state: Readonly<PeerState>,
+  version = findLastRelease(state)
+): (DataCount & { readonly version: number }) | undefined {
   const { log, lineage, versions } = state
-  const version = findLastRelease(state)
   if (lineage === undefined || version === undefined) return undefined
   const passed = versions.get(version)?.rehearsal.passed
   if (passed?.count !== undefined) return { version, ...passed.count }

@@ -1,3 +1,4 @@
+import { noReplayReasons } from '../health/coverage.js'
 import { caughtBy, describeDifferences, type Replay } from '../health/replay.js'
 import type { Reason } from '../reason.js'
 import { traitsOf } from '../traits.js'
@@ -12,9 +13,9 @@ export function whyNoReplay(state: Readonly<PeerState>, version: number): string
   const { log, lineage } = state
   const upgrade = lineage && upgradeAt(log, lineage, version)
   const { takesSnapshot, convertsState } = traitsOf(upgrade)
-  if (convertsState && !takesSnapshot) return 'the service does not run on a copy'
-  if (entryOf(log, version).descriptor.reverts !== undefined) return 'a revert waits for no replay'
-  return trialPolicy(state, version).replay ? undefined : 'the authors have waived the replay'
+  if (convertsState && !takesSnapshot) return noReplayReasons.replicated
+  if (entryOf(log, version).descriptor.reverts !== undefined) return noReplayReasons.revert
+  return trialPolicy(state, version).replay ? undefined : noReplayReasons.waived
 }
 
 /** Marks a rehearsal that only replays samples. */
@@ -67,12 +68,16 @@ export function findLastRelease({
 }
 
 /** Returns the replay of that version. Undefined for a class without one. */
-export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly version: number }) | undefined {
+export function lastReplayOf(
+  state: Readonly<PeerState>,
+  version = findLastRelease(state)
+): (Replay & { readonly version: number }) | undefined {
   const { log, lineage, running, versions } = state
-  const version = findLastRelease(state)
   if (lineage === undefined || version === undefined) return undefined
   const { upgrade } = classAt(log, lineage, running)
-  const replay = versions.get(version)?.rehearsal.passed?.replay
+  const { replay, skipped } = versions.get(version)?.rehearsal.passed ?? {}
+  if (skipped !== undefined)
+    return { version, reads: 0, differences: [], skipped: `the rehearsal was skipped: ${skipped}` }
   if (replay !== undefined) return { version, ...replay }
   if (!traitsOf(upgrade).hasOwnRelease) return undefined
   return { version, reads: 0, differences: [], skipped: whyNoReplay(state, version) ?? 'the rehearsal was skipped' }

@@ -1,7 +1,16 @@
 // The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
 
-import { accept, certificateBytesMax, peerNamePattern, reject, type Json, type Verdict, ignore } from '@instar/core'
+import {
+  accept,
+  certificateBytesMax,
+  coverageSchema,
+  peerNamePattern,
+  reject,
+  type Json,
+  type Verdict,
+  ignore
+} from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
@@ -61,6 +70,7 @@ const credentialSchema = z.object({ certificate: certificateSchema.optional(), p
 const sharedOutputSchema = z.object({
   reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
   differences: z.string().max(300).optional(),
+  coverage: coverageSchema.optional(),
   output: z
     .object({
       version: z.int().min(1),

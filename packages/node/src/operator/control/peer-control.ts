@@ -1,4 +1,4 @@
-import { defined, downloadWords, encodeTicket } from '@instar/core'
+import { findRunningCoverage, defined, downloadWords, encodeTicket } from '@instar/core'
 import type { Rpc } from '@instar/gateway'
 import type { ClassDriver, FaultRecord } from '@instar/host'
 import type { Exec, ExecRequest, ProgramOutput } from '@instar/program'
@@ -159,6 +159,7 @@ export class PeerController {
     if (!why.self) return withSharedOutput(why, engine.state, this.#init.details)
     for (const each of this.#init.exchange.progress().values())
       why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
+    why.coverage = findRunningCoverage(engine.state)
     why.exceptions = this.#init.exceptions.list()
     const { output } = this.#init.failed
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why

@@ -290,6 +290,13 @@ const differences = z
   .optional()
   .describe('What the last replay has found, in one clause. Other peers announce only the kinds.')
 
+const coverage = z
+  .string()
+  .optional()
+  .describe(
+    'One letter for each statement about the tests before the switch to the running version. `why` has the details.'
+  )
+
 const updateFields = {
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
@@ -314,6 +321,7 @@ export const neighbourStatusSchema = z.object({
   floor: version,
   served: z.tuple([version, version]).optional(),
   differences,
+  coverage,
   untested,
   extraSteps,
   versions: z.array(
@@ -425,6 +433,7 @@ export const peerStatusSchema = z.object({
   steps: z.array(z.string()).optional().describe('All steps that the data has had.'),
   extraSteps,
   differences,
+  coverage,
   replay: replaySchema.extend({ version }).optional(),
   count: countSchema.extend({ version }).optional(),
   failsCalls: z

@@ -1,4 +1,4 @@
-import { gates, phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
+import { coverageSchema, gates, phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 
@@ -116,6 +116,9 @@ export const whySchema = z.object({
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
   noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
   differences: z.string().optional().describe('What the last replay of another peer has found, if it shares that.'),
+  coverage: coverageSchema
+    .optional()
+    .describe('What the peer has tested before its switch to the running version. Another peer may withhold it.'),
   self: z.boolean(),
   lastHeardMs: z.number().optional().describe('How long the peer has been silent, or 0. Absent for this peer itself.'),
   summary: z.string(),

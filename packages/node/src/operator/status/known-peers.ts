@@ -243,7 +243,7 @@ function neighbourStatus(
     running: announcement.running.version,
     ...runsShown(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
-    ...defined({ extraSteps: extraStepsOf(state.log, announcement) }),
+    ...defined({ extraSteps: extraStepsOf(state.log, announcement), coverage: announcement.coverage }),
     ...defined({ served: announcement.served, untested: announcement.untested, differences: announcement.differences }),
     versions: versionsShown(state, announcement).map(each => {
       const { version, reason, code, doubt, failsCalls } = each

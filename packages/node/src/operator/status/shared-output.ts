@@ -1,4 +1,4 @@
-import { defined, isLive, reportsFailure, type PeerState } from '@instar/core'
+import { defined, findRunningCoverage, isLive, reportsFailure, type PeerState } from '@instar/core'
 import type { Details, SharedOutput } from '@instar/network'
 import type { Why } from '../schema/why.js'
 import type { MemberDetails } from './member-details.js'
@@ -8,10 +8,11 @@ const reasonsMax = 16
 
 /** Returns the whole reasons of this peer, the last lines of its failed program and the errors of its class, for a support member. */
 export function sharedOutputOf(
-  { announcedWithOutput, running }: Readonly<PeerState>,
+  state: Readonly<PeerState>,
   output: Why['output'],
   exceptions: Why['exceptions']
 ): SharedOutput {
+  const { announcedWithOutput, running } = state
   const { versions = [], updates, differences } = announcedWithOutput ?? {}
   const reasons = [...(updates?.versions ?? []), ...versions].flatMap(({ version, reason, doubt }) => {
     const text = doubt ?? reason
@@ -19,13 +20,13 @@ export function sharedOutputOf(
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
-    ...defined({ differences: differences?.text }),
+    ...defined({ differences: differences?.text, coverage: findRunningCoverage(state) }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }
 }
 
-/** If another peer reports a failure, an inconclusive result or differences, adds the output that it shares with this one, or says why there is none. */
+/** If another peer reports trouble or the results of its tests, adds the output that it shares with this one, or says why there is none. */
 export async function withSharedOutput(
   why: Why,
   { roster }: Readonly<PeerState>,
@@ -36,7 +37,7 @@ export async function withSharedOutput(
   const { announcement } = entry
   const listed = [...announcement.versions, ...(announcement.updates?.versions ?? [])]
   const hasTrouble = listed.some(each => reportsFailure(each) || each.doubt !== undefined)
-  if (!hasTrouble && announcement.differences === undefined) return why
+  if (!hasTrouble && (announcement.differences ?? announcement.coverage) === undefined) return why
   const details = members.mayRead() ? await members.ask(announcement, { isUp: isLive(entry) }) : undefined
   const shared = details?.shared
   if (shared === undefined) {
@@ -48,8 +49,8 @@ export async function withSharedOutput(
     ...each,
     summary: shared.reasons.find(({ version }) => version === each.version)?.text ?? each.summary
   }))
-  const { output, exceptions, differences } = shared
-  return { ...why, versions, sharesOutput: true, ...defined({ output, exceptions, differences }) }
+  const { output, exceptions, differences, coverage } = shared
+  return { ...why, versions, sharesOutput: true, ...defined({ output, exceptions, differences, coverage }) }
 }
 
 function noOutputWords(mayRead: boolean, details: Details | undefined): string {

@@ -144,6 +144,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
       count: lastCountOf(state),
       differences: state.announcedWithOutput?.differences
     }),
+    ...defined({ coverage: state.announced?.coverage }),
     clock: from.clock,
     trust: from.trust,
     admission: from.admission,

@@ -1,0 +1,62 @@
+// Sums up what the peers have tested before their switch. The announcements say which peers make a statement. Its names and numbers come
+// from one of those peers, so a large network costs no more questions and no more lines than a small one.
+
+import {
+  coverageStatements,
+  namePeers,
+  noReplayReasons,
+  shortPeer,
+  toClause,
+  type Coverage,
+  type CoverageKind
+} from '@instar/core'
+import type { PeerProgress } from '@instar/planner'
+
+/** One statement of some peers. */
+export interface CoverageLine {
+  readonly kind: CoverageKind | 'unknown'
+  readonly result: keyof typeof labels
+  /** The number of these peers. */
+  readonly peers: number
+  readonly text: string
+}
+
+const labels = { tested: 'Tested', untested: 'Not tested', accepted: 'Accepted', unknown: 'Unknown' }
+const askedPeersMax = 5
+
+/**
+ * Returns a line for each statement that a peer makes about a version.
+ *
+ * @param peers those that have upgraded to the version, with the local peer first
+ * @param ask returns the coverage of a peer, if that peer shares it
+ */
+export async function summariseCoverage(
+  peers: ReadonlyArray<Pick<PeerProgress, 'peer' | 'running' | 'coverage'>>,
+  version: number,
+  ask: (peer: string) => Promise<Coverage | undefined>
+): Promise<CoverageLine[]> {
+  const select = (isMatch: (letters: string | undefined) => boolean): string[] =>
+    peers.flatMap(each => (isMatch(each.running === version ? each.coverage : undefined) ? each.peer : []))
+  const answers = new Map<string, Promise<Coverage | undefined>>()
+  const lines = coverageStatements.map(async ({ kind, letter, result, words }): Promise<CoverageLine[]> => {
+    const ids = select(letters => letters?.includes(letter) === true)
+    const example = ids.find(each => answers.has(each)) ?? ids[0]
+    if (example === undefined) return []
+    const line = (text: string) => [
+      { kind, result, peers: ids.length, text: `${labels[result]}: ${namePeers(ids)} ${text}.` }
+    ]
+    if (kind in noReplayReasons) return line(words)
+    if (!answers.has(example) && answers.size < askedPeersMax) answers.set(example, ask(example))
+    const answer = await answers.get(example)
+    const detail = answer?.version === version ? answer.details[kind] : undefined
+    if (!detail) return line(result === 'tested' ? words : `${words}; instar status there has the details`)
+    return line(
+      ids.length === 1 ? toClause(detail) : `${words}. For example, ${shortPeer(example)} ${toClause(detail)}`
+    )
+  })
+  const known = (await Promise.all(lines)).flat()
+  const others = select(letters => letters === undefined)
+  if (others.length === 0) return known
+  const text = `${labels.unknown}: there is no report of the tests at ${namePeers(others)}. A report needs Instar 0.5.0, there and here.`
+  return [...known, { kind: 'unknown', result: 'unknown', peers: others.length, text }]
+}

@@ -1,0 +1,106 @@
+// The *coverage* of a release says what a peer has tested before the switch, and what it has not. The peer announces one letter for each
+// statement. Names and numbers reveal what it stores, so they leave the peer only with `shareOutput`.
+
+import * as z from 'zod'
+import { plural } from '../words.js'
+import { describeCounted, describeLoss, type DataCount } from './data-count.js'
+import { describeLeftOut, type Replay } from './replay.js'
+
+/** The reasons for a skipped replay that all peers may learn. */
+export const noReplayReasons = {
+  noSample: 'no recent read was sampled since the last start',
+  noQuery: 'none was sampled for this upgrade',
+  setting: 'this peer has the setting replay=false',
+  waived: 'the authors have waived the replay',
+  revert: 'a revert waits for no replay',
+  replicated: 'the service does not run on a copy'
+} as const
+
+const noReplay = 'replayed nothing, because'
+
+/** The statements, in the order of display. Their words continue the name of a peer. The letters are a wire format, so never reuse one. */
+export const coverageStatements = [
+  { kind: 'reads', letter: 'r', result: 'tested', words: 'compared recent reads' },
+  { kind: 'entries', letter: 'e', result: 'tested', words: 'read stored entries with the new code' },
+  { kind: 'counted', letter: 'c', result: 'tested', words: 'counted the data' },
+  { kind: 'unrehearsed', letter: 'u', result: 'untested', words: 'skipped the rehearsal' },
+  { kind: 'noSample', letter: 'n', result: 'untested', words: `${noReplay} ${noReplayReasons.noSample}` },
+  { kind: 'noQuery', letter: 'q', result: 'untested', words: `replayed no query, because ${noReplayReasons.noQuery}` },
+  { kind: 'setting', letter: 's', result: 'untested', words: `${noReplay} of the setting replay=false` },
+  { kind: 'waived', letter: 'w', result: 'untested', words: `${noReplay} ${noReplayReasons.waived}` },
+  { kind: 'revert', letter: 'v', result: 'untested', words: `${noReplay} ${noReplayReasons.revert}` },
+  { kind: 'replicated', letter: 'p', result: 'untested', words: `${noReplay} ${noReplayReasons.replicated}` },
+  { kind: 'unreplayed', letter: 'x', result: 'untested', words: 'replayed no recent read' },
+  { kind: 'leftOut', letter: 'l', result: 'untested', words: 'left out some routes' },
+  { kind: 'uncounted', letter: 'o', result: 'untested', words: 'counted no data' },
+  { kind: 'gaps', letter: 'g', result: 'untested', words: 'did not count all data' },
+  { kind: 'losses', letter: 'a', result: 'accepted', words: 'dropped data on purpose' }
+] as const
+
+/** The name of a statement. */
+export type CoverageKind = (typeof coverageStatements)[number]['kind']
+
+const detailCharactersMax = 1000
+const shownMax = 5
+
+/** Maps the kinds of a peer's statements to their words with names and numbers. A later release may send unknown kinds. */
+export const coverageSchema = z.object({
+  version: z.int().min(1),
+  details: z.record(z.string().max(40), z.string().max(detailCharactersMax))
+})
+
+/** What a peer has tested before its switch to a version. A statement without further details has an empty text. */
+export type Coverage = z.infer<typeof coverageSchema>
+
+type Details = Partial<Record<CoverageKind, string>>
+
+interface Tests {
+  /** Why the whole rehearsal was skipped. */
+  readonly skipped: string | undefined
+  readonly replay: Replay
+  readonly count: DataCount | undefined
+}
+
+/** Puts the results of a rehearsal into statements. */
+export function toCoverage(version: number, { skipped, replay, count }: Tests): Coverage {
+  const details: Details =
+    skipped === undefined
+      ? { ...describeReplay(replay), ...(count && describeCount(count)) }
+      : { unrehearsed: `skipped the rehearsal, because ${skipped}` }
+  const bounded = Object.entries(details).map(([kind, text]) => [kind, text.slice(0, detailCharactersMax)] as const)
+  return { version, details: Object.fromEntries(bounded) }
+}
+
+/** Returns the letters that a peer announces. */
+export function toCoverageLetters({ details }: Coverage): string {
+  return coverageStatements.map(each => (each.kind in details ? each.letter : '')).join('')
+}
+
+function describeReplay(replay: Replay): Details {
+  const { reads, sampled = reads, skipped, isOfEntries, leftOut, entries = isOfEntries ? reads : 0 } = replay
+  const details: Details = {}
+  if (entries > 0) details.entries = `read ${entries} stored ${entries === 1 ? 'entry' : 'entries'} with the new code`
+  if (leftOut !== undefined) details.leftOut = `left out ${leftOut.map(describeLeftOut).join('; ')}`
+  const reason = skipped ?? (isOfEntries && noReplayReasons.noQuery)
+  if (reason === undefined) return { ...details, reads: `compared ${reads} of ${plural(sampled, 'recent read')}` }
+  const [kind] = Object.entries(noReplayReasons).find(([, words]) => words === reason) ?? []
+  return kind === undefined
+    ? { ...details, unreplayed: `replayed no recent read, because ${reason}` }
+    : { ...details, [kind]: '' }
+}
+
+function describeCount(count: DataCount): Details {
+  const { counted, gaps, losses } = count
+  const details: Details = {}
+  if (Object.values(counted).some(Boolean)) {
+    details.counted = `counted ${describeCounted(count)}`
+    if (gaps.length > 0) details.gaps = `did not count all data: ${joinFirst(gaps)}`
+  } else details.uncounted = gaps.length > 0 ? `counted no data: ${joinFirst(gaps)}` : 'found no data to count'
+  if (losses.length > 0) details.losses = `dropped data on purpose (${joinFirst(losses.map(describeLoss))})`
+  return details
+}
+
+function joinFirst(clauses: readonly string[]): string {
+  const more = clauses.length > shownMax ? [`and ${clauses.length - shownMax} more`] : []
+  return [...clauses.slice(0, shownMax), ...more].join('; ')
+}

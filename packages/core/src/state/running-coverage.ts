@@ -1,0 +1,19 @@
+import { noReplayReasons, toCoverage, type Coverage } from '../health/coverage.js'
+import { classAt } from '../version-log/version-log.js'
+import { lastCountOf } from './counts.js'
+import { lastReplayOf, whyNoReplay } from './replays.js'
+import type { PeerState } from './state.js'
+
+/** Returns what the peer has tested before its switch to the running version. Undefined if that version brought it no new code. */
+export function findRunningCoverage(state: Readonly<PeerState>): Coverage | undefined {
+  const { log, lineage, running, joinedAt, versions } = state
+  if (lineage === undefined || running <= joinedAt || running > log.length) return undefined
+  if (classAt(log, lineage, running).codeVersion !== running) return undefined
+  const replay = lastReplayOf(state, running) ?? {
+    reads: 0,
+    differences: [],
+    skipped: whyNoReplay(state, running) ?? noReplayReasons.noQuery
+  }
+  const skipped = versions.get(running)?.rehearsal.passed?.skipped
+  return toCoverage(running, { skipped, replay, count: lastCountOf(state, running) })
+}

@@ -1,0 +1,36 @@
+import { expect, it } from 'vitest'
+import { coverageSchema, noReplayReasons, toCoverage, toCoverageLetters } from '../src/health/coverage.js'
+
+const nothing = { reads: 0, differences: [] }
+
+it('has the names and numbers of a rehearsal, but announces only letters', () => {
+  const coverage = toCoverage(2, {
+    skipped: undefined,
+    replay: { ...nothing, reads: 3, sampled: 4, leftOut: [{ cause: 'late', count: 1, routes: ['GET /report'] }] },
+    count: {
+      counted: { tables: 2 },
+      gaps: ['old.db is damaged'],
+      losses: [{ kind: 'rows', name: 'drafts', before: 12, after: 0, acceptedBy: 'authors' }]
+    }
+  })
+  expect(coverage.details).toEqual({
+    reads: 'compared 3 of 4 recent reads',
+    leftOut: 'left out 1 route for which the time was too short (GET /report)',
+    counted: 'counted 2 tables',
+    gaps: 'did not count all data: old.db is damaged',
+    losses: 'dropped data on purpose (drafts: 12 rows before, 0 after)'
+  })
+  expect(toCoverageLetters(coverage)).toBe('rclga')
+})
+
+it('announces each public reason for a skipped replay with a letter of its own', () => {
+  const letters = [...Object.values(noReplayReasons), 'of a secret'].map(skipped =>
+    toCoverageLetters(toCoverage(2, { skipped: undefined, replay: { ...nothing, skipped }, count: undefined }))
+  )
+  expect(letters).toEqual(['n', 'q', 's', 'w', 'v', 'p', 'x'])
+})
+
+it('cuts the reason of a skipped rehearsal to the length that other peers accept', () => {
+  const coverage = toCoverage(2, { skipped: 'x'.repeat(5000), replay: nothing, count: undefined })
+  expect(toCoverageLetters(coverageSchema.parse(coverage))).toBe('u')
+})
