@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { quickly } from '../fixtures/releases.js'
@@ -19,11 +20,13 @@ describe('a bad release that passes its health check', options, () => {
     ['no-stylesheet', 'GET / needs a missing script or stylesheet (/static/<id>.css)'],
     ['empty-page', 'GET / answers with 0 bytes instead of'],
     ['no-orders', 'GET /orders answers with an empty list in the field orders'],
-    ['slow', ' ms instead of ']
+    ['no-login', 'GET /orders shows private content without a login'],
+    // A busy machine can stretch the response beyond the replay's time limit.
+    ['slow', /GET \/orders (takes .* instead of|gets no answer)/]
   ] as const)('is caught, and costs no caller a wrong answer: %s', async ([flaw, words]) => {
     const { author, peer } = await usedShop()
     const stop = keepShopping(peer)
-    expect(await author.fail(1, `release ${flaw} ${trial}`)).toContain(words)
+    expect(await author.fail(1, `release ${flaw} ${trial}`)).toMatch(words)
     expect(await stop()).toEqual([])
     expect(await peer.status()).toMatchObject({ running: { version: 1 } })
   })
@@ -37,6 +40,21 @@ describe('a bad release that passes its health check', options, () => {
     // The bad release answers nothing well, so nothing can hold up its repair.
     await author.succeed(`release new-look ${quickly}`)
     expect(await author.succeed('status')).toContain('nothing was replayed, because the running release answers no')
+  })
+
+  test('is caught if it refuses a valid token, and neither the token nor its data reaches a file', async () => {
+    const { author, peer } = await usedShop()
+    const authorization = `Bearer ${Date.now() + 3_600_000}`
+    expect((await fetch(new URL('/stock', peer.httpUrl), { headers: { authorization } })).status).toBe(200)
+    expect(await author.fail(1, `release lock-out ${quickly}`)).toContain('are locked out (status 401)')
+    const search = [
+      '-rlE',
+      '--exclude-dir=bundles',
+      '--exclude=main.mjs',
+      `${authorization}|teapots`,
+      peer.dataDirectory
+    ]
+    expect(spawnSync('grep', search, { encoding: 'utf8' }).stdout).toBe('')
   })
 
   test('is inconclusive if a rare write fails', async () => {
@@ -63,6 +81,7 @@ describe('a bad release that passes its health check', options, () => {
     await visit(peer, `GET /${path}`)
     await browse(peer)
     expect(await author.fail(1, `release no-orders ${quickly}`)).toContain('empty list')
+    expect(/left out: .*end a session \(.*GET \/bye/.test(await author.succeed('status'))).toBe(path === 'bye')
   })
 })
 

@@ -10,7 +10,16 @@ export {
   type Answer as ReadAnswer
 } from './replay/answer.js'
 export { type Baseline } from './replay/differences.js'
-export { defaultPace, learnBaseline, replayReads, skippedReplay, runPass, senderOf } from './replay/replay.js'
+export {
+  defaultPace,
+  excuseExpiredTokens,
+  learnBaseline,
+  replayReads,
+  skippedReplay,
+  runPass,
+  senderOf,
+  withLeftOut
+} from './replay/replay.js'
 export { RouteTable, toPattern } from './routes.js'
 export {
   isVerdict,

@@ -45,7 +45,7 @@ const leftOutWords = {
   fails: 'on which the running release fails on the copy',
   hangs: 'on which the running release streams or hangs',
   harmful: 'that may block the service or end a session',
-  future: 'that only a future translator serves',
+  unshared: 'that only one of the two releases offers',
   late: 'for which the time was too short'
 } as const
 

@@ -6,7 +6,7 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { caughtBy, type HostPlan, type Replay } from '@instar/core'
+import { caughtBy, type HostPlan, type LeftOutCause, type Replay } from '@instar/core'
 import { sizeOfFolder } from '@instar/disk'
 import {
   defaultPace,
@@ -14,6 +14,7 @@ import {
   rehearseOnCopy,
   replayReads,
   skippedReplay,
+  withLeftOut,
   type ReplayTarget,
   type SampledRead,
   type StateRehearsalReport,
@@ -81,13 +82,16 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
     init.onProgress({ stage: 'replaying recent requests' })
     return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toTarget(host)))
   }
-  const baselines = await learnBaseline(queries, onFreshCopy, pace)
+  const causes = new Map<SampledRead, LeftOutCause>()
+  const baselines = await learnBaseline(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
   if (baselines.length === 0) throw new Skipped('the running release answers no recent query well on the copy')
   return withMutedHost(init, copy, 'the new release', async host => {
     // An upgrade may disallow a method, or stop serving a version. Its signers have seen that.
     const offered = baselines.filter(({ read }) => offersQuery(host.facades, read.revision, read.route))
     if (offered.length === 0) return skippedReplay('the new release offers none of the recent queries')
-    return replayReads(offered, toTarget(host), pace, plan.object.revision !== serving.object.revision)
+    for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
+    const replay = await replayReads(offered, toTarget(host), pace, plan.object.revision !== serving.object.revision)
+    return withLeftOut(replay, queries, causes)
   })
 }
 

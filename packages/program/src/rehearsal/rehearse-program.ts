@@ -10,12 +10,14 @@ import {
   grantsOf,
   InstarError,
   messageOf,
+  noReplayReasons,
   programsOfPlan,
   rehearsalCommandOf,
   routelessBundleId,
   toClause,
   type HostPlan,
   type InconclusiveRehearsal,
+  type LeftOutCause,
   type Replay,
   type RoundTrip,
   type RoundTripPlans,
@@ -23,10 +25,12 @@ import {
 } from '@instar/core'
 import { noLinks, ScratchFolder } from '@instar/disk'
 import {
+  excuseExpiredTokens,
   isVerdict,
   NotTried,
   rehearseOnCopy,
   SwitchClock,
+  withLeftOut,
   type Served,
   type StateRehearsal,
   type StateRehearsalReport,
@@ -94,6 +98,8 @@ type Outcome = Partial<StateRehearsalReport>
 interface Learned {
   readonly baselines: readonly Baseline[]
   readonly replay?: Replay
+  /** Confirms a lock-out, which replaces the copy, and adds the routes that were left out. */
+  readonly complete?: (replay: Replay) => Promise<Replay>
   /** The size of the sample. Set if the running release was started on the copy, and may have changed it. */
   readonly sampled?: number
 }
@@ -188,7 +194,8 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
     obstacle === undefined
       ? await upgradeUnlessInconclusive(init, baselines, sampled !== undefined)
       : { skipped: obstacle }
-  const replay = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
+  const found = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
+  const replay = found && ((await learned.complete?.(found)) ?? found)
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
@@ -262,20 +269,38 @@ async function learn(init: OnCopy): Promise<Learned> {
   const nothing = (why: string): Learned => ({ baselines: [], replay: skippedReplay(why) })
   const { serving, signal } = init
   const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
+  const all = init.sample?.()
+  if (all === undefined) return nothing(noReplayReasons.setting)
+  if (all.length === 0) return nothing(noReplayReasons.noSample)
   // A future translator has a state that the copy lacks.
-  const sample = init.sample?.().filter(each => each.revision <= plan.object.revision)
-  if (sample === undefined) return nothing('this peer has the setting replay=false')
-  if (sample.length === 0) return nothing('the peer has seen no recent read')
+  const sample = all.filter(each => each.revision <= plan.object.revision)
+  if (sample.length === 0) return nothing('all recent reads went to a future translator')
   if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
   init.onProgress({ stage: 'replaying recent requests' })
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
     if (isFresh) assertCopied(await copyAgain(init))
     return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
   }
+  const pace = { ...defaultPace, signal }
+  const causes = new Map<SampledRead, LeftOutCause>(
+    all.filter(each => !sample.includes(each)).map(each => [each, 'unshared'])
+  )
   try {
-    const baselines = await learnBaseline(sample, onCopy, { ...defaultPace, signal })
-    if (baselines.length > 0) return { baselines, sampled: sample.length }
-    return { ...nothing('the running release answers no recent read well on the copy'), sampled: sample.length }
+    const baselines = await learnBaseline(sample, onCopy, pace, (read, cause) => causes.set(read, cause))
+    const complete = async (replay: Replay): Promise<Replay> => {
+      const confirmed = await excuseExpiredTokens(replay, baselines, onCopy, pace).catch((thrown: unknown) => {
+        if (!isVerdict(thrown, signal)) throw thrown
+        // A running release that does not start again excuses nothing.
+        return replay
+      })
+      return withLeftOut(confirmed, all, causes)
+    }
+    if (baselines.length > 0) return { baselines, complete, sampled: sample.length }
+    return {
+      ...nothing('the running release answers no recent read well on the copy'),
+      complete,
+      sampled: sample.length
+    }
   } catch (thrown) {
     if (!isVerdict(thrown, signal)) throw thrown
     return { ...nothing('the running release does not start on the copy'), sampled: sample.length }
