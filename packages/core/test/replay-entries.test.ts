@@ -1,7 +1,8 @@
 // Before an upgrade without a transform, a peer replays a sample of its entries, if the new class has `readEntry`.
+// It also replays recent queries. A peer that catches up skips neither the replay nor the count.
 
 import { describe, expect, it } from 'vitest'
-import { lastReplayOf, type ClassUpgrade, type Descriptor, type Replay } from '../src/index.js'
+import { lastReplayOf, type ClassUpgrade, type DataCount, type Descriptor, type Replay } from '../src/index.js'
 import { asPatch, classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -16,7 +17,7 @@ const logWith = (shape: Partial<ClassUpgrade>, length = 2) =>
 
 /** Starts peers at version 1. `replayed` lists the versions that the first peer has replayed. */
 function start({ peers = 1, hasReadEntry = true, isDiskFull = false } = {}) {
-  const world = { replay: refusing, replayed: [] as number[] }
+  const world = { replay: refusing, replayed: [] as number[], count: undefined as DataCount | undefined }
   let version = 0
   const simulation: Simulation = new Simulation({
     peers,
@@ -30,7 +31,7 @@ function start({ peers = 1, hasReadEntry = true, isDiskFull = false } = {}) {
       untested: each => {
         if (each !== simulation.peers[0]) return { replay: passing }
         world.replayed.push(version)
-        return { replay: world.replay }
+        return { replay: world.replay, ...(world.count && { count: world.count }) }
       }
     }
   })
@@ -95,6 +96,19 @@ it.each<[string, boolean, Partial<ClassUpgrade>, Partial<Descriptor>]>([
   expect(world.replayed).toEqual([])
 })
 
+it.each<[string, Partial<ClassUpgrade>, number[]]>([
+  ['before a patch', asPatch, [2]],
+  ['before a twin upgrade', { transform: 'mapping', past: 'twin', future: 'twin', back: 'exact' }, [2]],
+  ['unless the authors have waived that', { ...asPatch, health: { replay: false } }, []]
+])('replays the queries of a class without readEntry %s', (_, shape, replayed) => {
+  const { simulation, peer, world, release } = start({ hasReadEntry: false })
+  world.replay = { reads: 1, differences: [] }
+  peer.input({ fact: 'querySampled' })
+  release(shape)
+  simulation.run(() => peer.isSettledAt(2))
+  expect(world.replayed).toEqual(replayed)
+})
+
 it('predicts no pause from a sample', () => {
   const { simulation, peer, world, release } = start()
   world.replay = passing
@@ -122,5 +136,22 @@ it.each([
   simulation.run(() => simulation.peers.slice(1).every(each => phaseOf(each, 3) === 'committed'))
   peer.boot()
   simulation.run(() => isCaught(peer) || peer.isSettledAt(3))
+  expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
+})
+
+it.each<[string, Partial<ClassUpgrade>, number[], number]>([
+  ['stops before a loss of its own entries', {}, [3, 2], 1],
+  ['stops before that loss despite replay:off', { health: { replay: false } }, [3, 2], 1],
+  ['takes one switch if the loss is declared', { drops: ['entries'] }, [3], 3]
+])('a peer that has missed two transforms %s', (_, shape, replayed, running) => {
+  const { simulation, peer, world } = start({ peers: 4 })
+  world.replay = passing
+  world.count = { counted: {}, gaps: [], losses: [{ kind: 'entries', name: 'entries', before: 10, after: 7 }] }
+  peer.kill()
+  for (const { descriptor } of logWith({ ...asPatch, transform: 'entries', back: 'copy', ...shape }, 3).slice(1))
+    simulation.publish(descriptor)
+  simulation.run(() => simulation.peers.slice(1).every(each => phaseOf(each, 3) === 'committed'))
+  peer.boot()
+  simulation.run(() => isCaught(peer) || phaseOf(peer, 3) === 'committed')
   expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
 })

@@ -34,7 +34,7 @@ import { databasesChecked, driveOutage } from './trial/database-outage.js'
 import { endFirstStart } from './trial/first-start.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
 import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod } from './trial/trial.js'
-import { walkRehearsed, walkReplayed } from './upgrade/multi-version-upgrade.js'
+import { walkRehearsed, walkRehearsedOnCopy } from './upgrade/multi-version-upgrade.js'
 import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
 import { countStandstill } from './schedule/schedule-inputs.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
@@ -299,7 +299,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
   if (outcome.of === 'updateInstar') return updateTaskDone(turn, id, outcome)
   if (outcome.of === 'clean') return cleaned(turn, id)
   if (outcome.of === 'rehearseState') {
-    if (state.walk?.effect === id) return walkReplayed(turn, state.walk, outcome)
+    if (state.walk?.effect === id) return walkRehearsedOnCopy(turn, state.walk, outcome)
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)
     if (rehearsing !== undefined) stateRehearsed(turn, rehearsing, outcome)
     return

@@ -1,13 +1,18 @@
 import { backoffMs } from '../../config.js'
-import { caughtBy } from '../../health/replay.js'
+import type { CountOrder } from '../../health/data-count.js'
 import { keepsState } from '../../host-plan/host-plan.js'
 import { goalAt, planOf } from '../../hosting/goal.js'
 import { isLooping } from '../../hosting/supervise.js'
-import { whyNoReplay } from '../../state/replays.js'
+import { defined } from '../../primitives/defined.js'
+import { countOrderFor, reconcileCount } from '../../state/counts.js'
+import { whyCaught } from '../../state/rehearsed-state.js'
+import { toSampleOrder, whyNoReplay } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { PeerState, Walk } from '../../state/state.js'
 import { haltOrForkOf } from '../../state/stop.js'
 import { nextEffectId, progressOf, setPhase, type Turn } from '../../state/turn.js'
+
+const copyRetriesMax = 2
 
 /** Returns the multi-version upgrade that leads to this version, while that upgrade's host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {
@@ -22,29 +27,45 @@ export function isWalkStopped(state: Readonly<PeerState>, { from, to }: Walk): b
 
 export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): void {
   walk.effect = undefined
-  if (outcome.ok) walk.isRehearsed = !(outcome.hasReadEntry === true && maybeReplaySample(turn, walk))
-  else if (outcome.transient && outcome.needsConfig !== true) {
-    walk.attempt++
-    walk.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, walk.attempt)
-  } else walkFailed(turn, walk, outcome.step)
+  if (outcome.ok) walk.isRehearsed = !maybeRehearseOnCopy(turn, walk, outcome.hasReadEntry === true)
+  else if (outcome.transient && outcome.needsConfig !== true) retryLater(turn, walk)
+  else walkFailed(turn, walk, outcome.step)
 }
 
-/** Starts a replay of stored entries, if the last version gets them as they are. Returns whether it has started one. */
-function maybeReplaySample(turn: Turn, walk: Walk): boolean {
+function retryLater({ state, now }: Turn, walk: Walk): void {
+  walk.retryMonoMs = now.monoMs + backoffMs(state.config.timing, ++walk.attempt)
+}
+
+/** Starts a rehearsal on the real state if there is data to count or to replay, because this peer may lose more than the others (R28). */
+function maybeRehearseOnCopy(turn: Turn, walk: Walk, hasReadEntry: boolean): boolean {
   const { state } = turn
   const version = walk.to
   const plan = planOf(state, goalAt(state, version), 0)
-  if (!keepsState(plan) || whyNoReplay(state, version) !== undefined || state.resumed.has(version)) return false
-  if (isLooping(turn)) return false
+  const counts = findCountOrder(state, walk)
+  const replays = (whyNoReplay(state, version) === undefined && !state.resumed.has(version)) || undefined
+  const order = counts ? { counts } : replays && toSampleOrder(state, version, hasReadEntry && keepsState(plan))
+  // Only a running host can copy the state.
+  if (order === undefined || isLooping(turn)) return false
   walk.effect = nextEffectId(turn)
-  turn.effects.push({ effect: 'rehearseState', id: walk.effect, version, plan, replays: true, isSample: true })
+  turn.effects.push({ effect: 'rehearseState', id: walk.effect, version, plan, ...order, ...defined({ replays }) })
   return true
 }
 
-/** Unless the replay has passed, the peer upgrades one version at a time. It then stops before the version that refuses its entries. */
-export function walkReplayed(turn: Turn, walk: Walk, outcome: RehearsalOutcome): void {
+/** Returns the order for the last transform that needs a count. A later revert does not excuse that transform. */
+function findCountOrder(state: PeerState, { to }: Walk): CountOrder | undefined {
+  const { steps } = planOf(state, goalAt(state, to), 0)
+  const counted = steps.filter(({ transform }) => transform === 'whole' || transform === 'entries')
+  return counted.flatMap(step => countOrderFor(state, step.to) ?? []).at(-1)
+}
+
+/** Unless the rehearsal on the copy has passed, the peer upgrades one version at a time. It then stops before the version that is caught. */
+export function walkRehearsedOnCopy(turn: Turn, walk: Walk, outcome: RehearsalOutcome): void {
   walk.effect = undefined
-  if (outcome.ok && caughtBy(outcome.rehearsed.replay) === undefined) walk.isRehearsed = true
+  // A peer that has just returned may still be starting its host.
+  if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(turn, walk)
+  if (!outcome.ok) return walkFailed(turn, walk, undefined)
+  const count = reconcileCount(outcome.rehearsed.count, undefined, findCountOrder(turn.state, walk))
+  if (whyCaught({ ...outcome.rehearsed, ...defined({ count }) }) === undefined) walk.isRehearsed = true
   else walkFailed(turn, walk, undefined)
 }
 
