@@ -106,7 +106,7 @@ async function rollBackByHand(page: Page, author: Author, home: LocalPeer) {
 
 async function badRelease(page: Page, author: Author, home: LocalPeer) {
   const canary = author.network.peers[1]!
-  const health = '--health probe:greet/100ms/30s/3 --stable 1h'
+  const health = '--health probe:greet/100ms/30s/3,replay:off --stable 1h'
   await author.succeed(`release bad.ts --schedule canary:${canary.id} --no-wait ${quickly} ${health}`)
   await go(page, 'Overview')
   await sees(page, 'h1', 'Version 4 has failed at peer-2, so its roll-out is paused.')

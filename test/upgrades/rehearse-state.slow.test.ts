@@ -3,6 +3,7 @@
 
 import { expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
 import { contains, insert, publish, scratchOf, startPeers, untilPhase } from './rehearse-state.js'
 
 it('prevents a transform that fails on the state of this peer, and reports why', { timeout: 120_000 }, async () => {
@@ -34,3 +35,43 @@ it('holds a patch whose readEntry refuses a stored entry, until that entry is go
   expect((await peer!.control.rehearse(2)).replay).toEqual({ isOfEntries: true, reads: 2, differences: [] })
   await untilPhase(peer!, 'committed')
 })
+
+const notes = `
+import { defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = defineContract('Notes', { count: query(z.tuple([z.string()]), z.int()) })
+const initialize = async state => { for (let n = 0; n < 10; n++) await state.put((n < 3 ? 'drafts:' : 'notes:') + n, n) }
+export const notes = check => defineClass(contract, class {
+  constructor(ctx) { this.state = ctx.state }
+  async count(password) { check?.(password); return (await this.state.keys().all()).length }
+}, { initialize })
+const entries = async ({ key, value }, { newState }) => { if (key.startsWith('notes')) await newState.put(key, value) }
+export const purge = more => defineUpgrade({ from: contract, to: notes(), transform: { entries, startsEmpty: true }, ...more })`
+
+it(
+  'stops a patch that fails a recent query, and a transform with an undeclared loss',
+  { timeout: 180_000 },
+  async () => {
+    const module = (code: string): string => `import { notes, purge } from './notes.ts'\nexport default ${code}`
+    const author = await Author.with({
+      'notes.ts': notes,
+      'first.ts': module('notes()'),
+      'throws.ts': module('notes(password => { throw new Error(password) })'),
+      'forgets.ts': module('purge()'),
+      'drops.ts': module(`purge({ drops: ['drafts'] })`)
+    })
+    const [peer] = await author.start('--class first.ts', 1)
+    await peer.until('serves', ({ served }) => served !== undefined)
+    expect(await http(peer, '/count', ['hunter2'])).toBe(10)
+
+    expect(await author.fail(1, `release throws.ts ${quickly}`)).toContain('count answers with status 500')
+    expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+    expect(await author.fail(1, `release forgets.ts --back copy ${quickly}`)).toContain('10 entries before, 7 after')
+    expect(await http(peer, '/count', ['hunter2'], 1)).toBe(10)
+
+    await author.succeed(`release drops.ts --back copy ${quickly}`)
+    expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
+    expect(await http(peer, '/count', ['hunter2'], 1)).toBe(7)
+    expect(await scratchOf(peer)).toEqual([])
+  }
+)
