@@ -2,7 +2,14 @@
 // It also replays recent queries. A peer that catches up skips neither the replay nor the count.
 
 import { describe, expect, it } from 'vitest'
-import { lastReplayOf, type ClassUpgrade, type DataCount, type Descriptor, type Replay } from '../src/index.js'
+import {
+  lastCountOf,
+  lastReplayOf,
+  type ClassUpgrade,
+  type DataCount,
+  type Descriptor,
+  type Replay
+} from '../src/index.js'
 import { asPatch, classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -154,4 +161,5 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
   peer.boot()
   simulation.run(() => isCaught(peer) || phaseOf(peer, 3) === 'committed')
   expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
+  expect(lastCountOf(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
 })

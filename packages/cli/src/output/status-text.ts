@@ -457,10 +457,21 @@ const differencesMax = 10
 /** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
 export function replayLines(
   label: string,
-  { reads, sampled = reads, skipped, differences, isAccepted, isOfEntries, leftOut = [] }: Replay
+  {
+    reads,
+    sampled = reads,
+    skipped,
+    differences,
+    isAccepted,
+    isOfEntries,
+    entries = isOfEntries ? reads : 0,
+    leftOut = []
+  }: Replay
 ): string[] {
   const gaps = leftOut.map(each => `${' '.repeat(label.length)}left out: ${describeLeftOut(each)}`)
-  if (skipped !== undefined) return [`${label}nothing was replayed, because ${skipped}`, ...gaps]
+  const stored = `${entries} stored ${entries === 1 ? 'entry' : 'entries'}`
+  const none = entries > 0 ? `${stored} showed no difference, but no query` : 'nothing'
+  if (skipped !== undefined) return [`${label}${none} was replayed, because ${skipped}`, ...gaps]
   const found = differences.length === 0 ? 'no difference' : `${plural(differences.length, 'difference')}:`
   const mark = isAccepted ? ' (caught, and accepted)' : ' (caught)'
   const lines = differences
@@ -468,8 +479,8 @@ export function replayLines(
     .map(each => `${each.route} ${each.words}${each.isCaught ? mark : ''}`)
   if (differences.length > differencesMax) lines.push(`and ${differences.length - differencesMax} more (--json)`)
   const subject = isOfEntries
-    ? `${reads} stored ${reads === 1 ? 'entry' : 'entries'}`
-    : `${reads} of ${plural(sampled, 'recent read')}`
+    ? stored
+    : `${reads} of ${plural(sampled, 'recent read')}${entries > 0 ? ` and ${stored}` : ''}`
   return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line), ...gaps]
 }
 

@@ -43,7 +43,7 @@ export interface RehearsedState {
   readonly overlaps?: true
   /** Why it will not, although the authors allow that. */
   readonly whyNoOverlap?: string
-  /** Set if the rehearsal only replayed samples of entries or queries. It has then measured no time and no size. */
+  /** Set if the rehearsal only replayed samples of entries or queries, or covered several versions. It then has no times and sizes. */
   readonly isSample?: true
 }
 

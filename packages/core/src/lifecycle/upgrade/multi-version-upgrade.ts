@@ -5,8 +5,8 @@ import { goalAt, planOf } from '../../hosting/goal.js'
 import { isLooping } from '../../hosting/supervise.js'
 import { defined } from '../../primitives/defined.js'
 import { countOrderFor, reconcileCount } from '../../state/counts.js'
-import { whyCaught } from '../../state/rehearsed-state.js'
-import { toSampleOrder, whyNoReplay } from '../../state/replays.js'
+import { unmeasured, whyCaught } from '../../state/rehearsed-state.js'
+import { keepRehearsed, toSampleOrder, whyNoReplay } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { PeerState, Walk } from '../../state/state.js'
 import { haltOrForkOf } from '../../state/stop.js'
@@ -65,8 +65,13 @@ export function walkRehearsedOnCopy(turn: Turn, walk: Walk, outcome: RehearsalOu
   if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(turn, walk)
   if (!outcome.ok) return walkFailed(turn, walk, undefined)
   const count = reconcileCount(outcome.rehearsed.count, undefined, findCountOrder(turn.state, walk))
-  if (whyCaught({ ...outcome.rehearsed, ...defined({ count }) }) === undefined) walk.isRehearsed = true
-  else walkFailed(turn, walk, undefined)
+  const { stateVersion, atMs, replay } = outcome.rehearsed
+  const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
+  // The peer reports what it has tested. It drops the times and sizes, because they belong to no single version.
+  const passed = { ...unmeasured, stateVersion, atMs, ...defined({ count, replay: replay && kept }) }
+  if (whyCaught(passed) !== undefined) return walkFailed(turn, walk, undefined)
+  walk.isRehearsed = true
+  keepRehearsed(turn, progressOf(turn.state, walk.to), passed)
 }
 
 /**
