@@ -231,6 +231,7 @@ describe('a stranger', () => {
     ['an empty list', { kind: 'list', notes }, 401, { kind: 'list', notes: [] }],
     ['a status word', { status: 'ok' }, 401, { status: 'ok' }],
     ['a public page with a timer', page('took 1 ms'), page('took 2 ms'), page('took 1 ms')],
+    ['a long public page with a shorter banner', diary, long.repeat(140) + diary, diary],
     ['a page that had a rate limit', diary, 429, diary]
   ])('may get %s', async each => expect(await judge(each)).toEqual([]))
 

@@ -65,6 +65,8 @@ export type Send = (read: SampledRead) => Promise<Answer | undefined>
 const fieldsMax = 300
 const depthMax = 8
 const assetsMax = 50
+/** A digest of more text would stall the peer's callers. */
+const digestedBytesMax = 128 * 1024
 
 /** Whether a read was answered with a status of 2xx. */
 export function isSuccess({ status }: { readonly status: number }): boolean {
@@ -105,9 +107,9 @@ export function parseContent({ contentType, body }: Answer): unknown {
 function digestAnswer(answer: Answer, value: unknown): Content | undefined {
   if (value !== undefined) return digestValue(value)
   if (/javascript|text\/css/i.test(answer.contentType)) return undefined
-  const text = answer.body.toString()
-  if (isPage(answer)) return digestPage(text)
-  return /[/+]xml/i.test(answer.contentType) ? digestXml(text) : digestValue(text)
+  const digest = isPage(answer) ? digestPage : /[/+]xml/i.test(answer.contentType) ? digestXml : digestValue
+  const content = digest(answer.body.toString('utf8', 0, digestedBytesMax))
+  return answer.body.byteLength > digestedBytesMax ? { ...content, isCut: true } : content
 }
 
 function addFields(fields: Map<string, Set<string>>, value: unknown, path: string, depth: number): void {
