@@ -230,6 +230,7 @@ function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }
   if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
   const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
   if (reach.isUnprivileged === true) return [...options, ...asUser(65_534, 65_534)]
+  if (reach.readsAllOwners === true && namespaces !== undefined) return [...options, '--cap-add', 'CAP_DAC_OVERRIDE']
   if (machine.uid() === 0) return [...options, ...capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`])]
   return namespaces === undefined ? options : [...options, ...asUser(machine.uid(), machine.gid())]
 }
@@ -239,9 +240,9 @@ function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
 }
 
 function overlaysOf({ namespaces, overlays = [] }: Reach = {}): View['shared'] {
-  return overlays.map(({ name, path }) => {
+  return overlays.map(({ name, path, isReadOnly }) => {
     invariant(namespaces !== undefined, 'an overlay lies in namespaces')
-    return { from: namespaces.pathOfRoot(name), to: path, option: '--bind' }
+    return { from: namespaces.pathOfRoot(name), to: path, option: isReadOnly ? '--ro-bind' : '--bind' }
   })
 }
 

@@ -13,10 +13,12 @@ export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary'
   readonly live?: readonly string[]
   /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
   readonly isUnprivileged?: boolean
+  /** Lets a command of the peer itself open the mounted files of all users in `namespaces`. */
+  readonly readsAllOwners?: boolean
   /** Replaces the machine's network. A rehearsal has no other network. */
   readonly namespaces?: Namespaces | undefined
   /** Further roots of `namespaces`, each of which covers the mount at its path. */
-  readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string }>
+  readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string; readonly isReadOnly?: boolean }>
   /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
   readonly image?: ImageRoot | undefined
   /** Makes a container of the image, in this network. */
