@@ -1,6 +1,7 @@
 // The process that works on files as the root of the containers. It runs the same functions as the peer, with more rights.
 
 import { noLinks, removeDirectory, sizeWithin } from '@instar/disk'
+import { findRootDatabases } from './count/root-databases.js'
 import { adoptDirectory } from './files/adopted.js'
 import { sizeOfChanges } from './files/aside.js'
 import { countDifferences, hasSameFiles } from './files/compare-folders.js'
@@ -27,7 +28,7 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
 const channel = new Channel(message => process.send?.(message), {
   ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners, deduplicateAside },
   ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
-  ...{ hasSameFiles, sizeOfChanges },
+  ...{ findRootDatabases, hasSameFiles, sizeOfChanges },
   ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }
 })
 process.on('message', (message: Message) => channel.receive(message))

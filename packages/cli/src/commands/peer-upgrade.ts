@@ -114,13 +114,13 @@ async function showProgress(client: ControlClient, rehearsing: Promise<unknown>,
     const { versions } = await client.status()
     const stage = versions
       .map(each => each.progress?.stage ?? '')
-      .find(each => /^(copying|rehearsing|replaying)/.test(each))
+      .find(each => /^(copying|counting|rehearsing|replaying)/.test(each))
     if (stage === undefined || stage === shown || output.isJson) continue
     shown = stage
     output.line(
       stage === 'copying'
         ? 'Copying the state…'
-        : `${stage.replace('rehearsing', 'Run').replace('replaying', 'Replaying')}…`
+        : `${stage.replace('rehearsing', 'Run').replace(/^./, first => first.toUpperCase())}…`
     )
   }
 }

@@ -442,7 +442,8 @@ export class FolderVolumes {
     return join(this.paths.volumes, name)
   }
 
-  protected copyDirectoryOf(name: string): string {
+  /** Returns the directory of a volume's copy in a rehearsal. */
+  copyDirectoryOf(name: string): string {
     return join(storeOf(this.#realOf(name)), `copy${scratchSuffix}`, name)
   }
 }

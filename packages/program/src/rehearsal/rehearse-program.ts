@@ -1,20 +1,19 @@
 // Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
-// Recent reads go to the running release before that switch, and to the new release after it.
+// Recent reads go to the running release before that switch, and to the new release after it. The data is
+// counted at the same two moments (rehearsal-count.ts).
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import {
-  closing,
   defined,
   errorCodeOf,
   grantsOf,
-  InstarError,
   messageOf,
   noReplayReasons,
   programsOfPlan,
-  rehearsalCommandOf,
   routelessBundleId,
   toClause,
+  type CountOrder,
   type HostPlan,
   type InconclusiveRehearsal,
   type LeftOutCause,
@@ -27,12 +26,9 @@ import { noLinks, ScratchFolder } from '@instar/disk'
 import {
   excuseExpiredTokens,
   isVerdict,
-  NotTried,
   rehearseOnCopy,
   SwitchClock,
   withLeftOut,
-  type Served,
-  type StateRehearsal,
   type StateRehearsalReport,
   type StateRehearsalResult,
   type ReplayTarget,
@@ -44,55 +40,47 @@ import {
   skippedReplay
 } from '@instar/driver'
 import { createRedaction, type RootLayers } from '@instar/sandbox'
-import type { ConfigValues } from '@instar/simulator-runtime'
-import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
+import { rollbackTestFailed } from '@instar/simulator-runtime/host'
 import { dataFolderOf, findBinding, storeOf } from '../files/binding.js'
 import { countDifferences } from '../files/compare-folders.js'
 import { discardSnapshot } from '../files/data-folder.js'
 import { directoryOf } from '../files/directories.js'
 import { listPartDirectories } from '../launch/job.js'
 import { assertNetworkPossible } from '../network/program-network.js'
-import { databasesOf, ProgramRunner } from '../processes/program-runner.js'
+import { databasesOf, type ProgramRunner } from '../processes/program-runner.js'
 import { decideOverlap } from '../switch/overlap.js'
-import { hasTranslators, StateRecord } from '../switch/state-record.js'
+import { hasTranslators } from '../switch/state-record.js'
 import { switchProgram } from '../switch/switch-program.js'
 import { jobOf } from '../switch/switch-steps.js'
+import { discardDatabaseCopies, renewDatabaseCopies, type CopiedData } from './database-copies.js'
+import { estimateSocketNeed, listLivePaths } from './live-paths.js'
+import { createMutingLauncher } from './muting-launcher.js'
 import {
-  copyDatabases,
-  discardDatabaseCopies,
-  obstacleToDatabases,
-  renewDatabaseCopies,
-  type CopiedData
-} from './database-copies.js'
-import { estimateSocketNeed, findObstacleToIsolation, listLivePaths } from './live-paths.js'
-import { createMutingLauncher, type MutingLauncher } from './muting-launcher.js'
-import { createRehearsalEnvironment } from './rehearsal-environment.js'
-import { copyFiles, sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
-import { withTarget, type Visit } from './replay-target.js'
+  assertCopied,
+  copyAgain,
+  copyData,
+  mayStartRunning,
+  notRunning,
+  runnerOn,
+  withRunning,
+  type OnCopy,
+  type ProgramRehearsal
+} from './rehearsal-copy.js'
+import {
+  beginCount,
+  completeCount,
+  hasDoubtfulLoss,
+  isWorthCounting,
+  observeNext,
+  observeOld,
+  type Observed
+} from './rehearsal-count.js'
+import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
+import { withTarget } from './replay-target.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 
-interface ProgramRehearsal extends StateRehearsal {
-  /** The runner of the real program. */
-  readonly runner: ProgramRunner
-  readonly serving: Served | undefined
-  readonly network: string
-  readonly values: ConfigValues
-  /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
-  readonly scratch: ScratchFolder
-  readonly visit: Visit
-  /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
-  readonly sample?: (() => readonly SampledRead[]) | undefined
-  readonly log: Logger
-}
-
-interface OnCopy extends ProgramRehearsal, CopiedData {
-  readonly serving: Served
-  readonly overlays: Map<string, RootLayers> | undefined
-  readonly launcher: MutingLauncher
-}
-
-type Outcome = Partial<StateRehearsalReport>
+/** With `isEarly`, the data was counted during a first start. */
+type Outcome = Partial<StateRehearsalReport> & { readonly isEarly?: boolean }
 
 /** The reads that the running release has answered well on the copy. If there are none, `replay` can say why. */
 interface Learned {
@@ -100,8 +88,12 @@ interface Learned {
   readonly replay?: Replay
   /** Confirms a lock-out, which replaces the copy, and adds the routes that were left out. */
   readonly complete?: (replay: Replay) => Promise<Replay>
-  /** The size of the sample. Set if the running release was started on the copy, and may have changed it. */
+  /** The size of the sample. Set if the running release was started for the replay. */
   readonly sampled?: number
+  /** Set if the running release was started on the present copy, and may have changed it. */
+  readonly isCopyUsed?: boolean
+  /** The count at its database servers, on the present copy. */
+  readonly observed?: Observed | undefined
 }
 
 /** An overlay copies a whole file at its first write. That may be the cause of a longer pause, which callers would never see. */
@@ -119,7 +111,7 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   if (back !== undefined) return rehearseOnce(init, undefined)
   const over = AbortSignal.any([signal, end.signal])
   const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
-    const counts = overlays.size === 0 || over.aborted || isClear(result)
+    const counts = overlays.size === 0 || over.aborted || isClear(result, init)
     // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
     if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
       for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
@@ -132,6 +124,9 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.
   init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
   const second = await rehearseOnce(init, undefined)
+  // A skipped rehearsal does not refute a loss.
+  if (second.ok && second.report.skipped !== undefined && first.ok && hasDoubtfulLoss(first.report.count, init.counts))
+    return first
   if (second.ok || second.error.code !== 'DiskFull') return second
   if (first.ok || first.error.code === 'DiskFull') return first
   if (first.transient) return second
@@ -145,10 +140,11 @@ const unmeasured = {
 }
 
 /** Whether a plain copy could give no better result. */
-function isClear(result: StateRehearsalResult): boolean {
+function isClear(result: StateRehearsalResult, { counts }: ProgramRehearsal): boolean {
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
-  const { doubt, replay, pauseMs, portWaitMs = 0, skipped } = result.report
+  const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
   if (skipped === undefined && pauseMs - portWaitMs > trustedPauseMs) return false
+  if (hasDoubtfulLoss(count, counts)) return false
   return doubt === undefined && replay?.differences.some(each => each.isCaught) !== true
 }
 
@@ -173,11 +169,6 @@ async function rehearseOnce(init: ProgramRehearsal, overlays: OnCopy['overlays']
   return result
 }
 
-function runnerOn(init: OnCopy, isQuiet = false): ProgramRunner {
-  const environment = createRehearsalEnvironment({ ...init.runner.environment, launcher: init.launcher }, init)
-  return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
-}
-
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
   // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
   await assertNetworkPossible(jobOf(init, init.plan.object))
@@ -188,12 +179,19 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
   const { files, bytes, overlaidBytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
-  const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
+  const trying = obstacle === undefined && (await isWorthCounting(init)) ? init : withoutCount(init)
+  const learned = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
   const { baselines, sampled } = learned
-  const outcome =
-    obstacle === undefined
-      ? await upgradeUnlessInconclusive(init, baselines, sampled !== undefined)
-      : { skipped: obstacle }
+  const { isEarly, ...outcome }: Outcome =
+    obstacle === undefined ? await upgradeUnlessInconclusive(trying, learned) : { skipped: obstacle }
+  if (isEarly && !init.isPatient && hasDoubtfulLoss(outcome.count, init.counts)) {
+    // Half of a migration can look like a loss.
+    await noLinks.remove(init.stateDirectory)
+    const again = await rehearseIn({ ...init, isPatient: true })
+    assertCopied(again.skipped)
+    return again
+  }
+  const count = await completeCount(init, outcome)
   const found = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
   const replay = found && ((await learned.complete?.(found)) ?? found)
   const { skipped, pauseMs = 0 } = outcome
@@ -205,7 +203,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
     ...{ ...unmeasured, stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs },
-    ...{ ...outcome, ...defined({ roundTrip, replay }) },
+    ...{ ...outcome, ...defined({ roundTrip, replay, count }) },
     // An overlay has only the written files, some of which replace old ones.
     bytesAfter: overlaidBytes + (outcome.bytesAfter ?? 0),
     ...overlap,
@@ -213,55 +211,22 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   }
 }
 
-/** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
-async function copyData(init: OnCopy) {
-  const copied = await copyFolders(init)
-  const torn = 'a consistent copy of the files would suspend the running program for too long'
-  // A dump shows the moment of its start, so the rows are only a little newer than the files.
-  const obstacle = copied.isTorn ? torn : await findObstacleToCopy(init)
-  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
+function withoutCount({ counts: _, ...rest }: OnCopy): OnCopy {
+  return rest
 }
 
-async function copyFolders(init: OnCopy) {
-  const [{ serving, onProgress }, { running }] = [init, init.runner]
-  try {
-    if (running?.job.version !== serving.meta.current) throw notRunning()
-    const signal = AbortSignal.any([init.signal, running.over])
-    onProgress({ stage: 'copying' })
-    const first = { className: serving.plan.className, meta: withoutOtherStates(serving.meta) }
-    await closing(await StateRecord.open(init, first), () => Promise.resolve())
-    return await copyFiles(init, running, signal)
-  } catch (thrown) {
-    throw new NotTried(running?.over.aborted === true ? notRunning() : thrown)
-  }
-}
-
-/** Replaces the copy by a fresh one, and returns its obstacle. */
-async function copyAgain(init: OnCopy): Promise<string | undefined> {
-  await noLinks.remove(init.stateDirectory)
-  const { obstacle } = await copyData(init)
-  init.launcher.unmute()
-  return obstacle
-}
-
-/** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
-function assertCopied(obstacle: string | undefined): void {
-  if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
-}
-
-function notRunning(): InstarError {
-  return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
-}
-
-/** Says why a second instance of the program could cause harm. */
-async function findObstacleToCopy(init: OnCopy): Promise<string | undefined> {
-  const { plan, back, runner, values } = init
-  const programs = [plan, back ?? plan].flatMap(programsOfPlan)
-  if (programs.some(each => rehearsalCommandOf(each) === undefined))
-    return 'the author does not allow a second instance of the program'
-  if (runner.environment.launcher.sandbox === undefined) return 'this peer has no sandbox'
-  const job = jobOf(init, plan.object)
-  return obstacleToDatabases(programs, values) ?? findObstacleToIsolation(job, listLivePaths(job, programs))
+/** Runs the running release on the copy, if the replay or the count needs that. Data that each start purges is then no loss. */
+async function runOldRelease(init: OnCopy): Promise<Learned> {
+  const learned = init.replays ? await learn(init) : { baselines: [] }
+  if (learned.sampled !== undefined) return { ...learned, isCopyUsed: true }
+  if (init.counts === undefined || !mayStartRunning(init)) return learned
+  init.onProgress({ stage: 'counting the data' })
+  const observed = await withRunning(init, runner => observeOld(init, runner)).catch((thrown: unknown) => {
+    if (!isVerdict(thrown, init.signal)) throw thrown
+    // The files can still be counted.
+    return undefined
+  })
+  return { ...learned, observed, isCopyUsed: true }
 }
 
 /** Sends the sample to the running release on the copy. */
@@ -277,9 +242,14 @@ async function learn(init: OnCopy): Promise<Learned> {
   if (sample.length === 0) return nothing('all recent reads went to a future translator')
   if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
   init.onProgress({ stage: 'replaying recent requests' })
+  let observed: Observed | undefined
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
     if (isFresh) assertCopied(await copyAgain(init))
-    return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
+    return withRunning(init, async runner => {
+      const result = await withTarget(init, runner, plan, sample, work)
+      observed = init.counts && (await observeOld(init, runner))
+      return result
+    })
   }
   const pace = { ...defaultPace, signal }
   const causes = new Map<SampledRead, LeftOutCause>(
@@ -295,11 +265,11 @@ async function learn(init: OnCopy): Promise<Learned> {
       })
       return withLeftOut(confirmed, all, causes)
     }
-    if (baselines.length > 0) return { baselines, complete, sampled: sample.length }
+    if (baselines.length > 0) return { baselines, complete, sampled: sample.length, observed }
     return {
       ...nothing('the running release answers no recent read well on the copy'),
       complete,
-      sampled: sample.length
+      sampled: sample.length, observed
     }
   } catch (thrown) {
     if (!isVerdict(thrown, signal)) throw thrown
@@ -308,24 +278,20 @@ async function learn(init: OnCopy): Promise<Learned> {
 }
 
 /** A failure that may not be the new version's fault is inconclusive. */
-async function upgradeUnlessInconclusive(
-  init: OnCopy,
-  baselines: readonly Baseline[],
-  isCopyUsed: boolean
-): Promise<Outcome> {
+async function upgradeUnlessInconclusive(init: OnCopy, learned: Learned): Promise<Outcome> {
   try {
-    return await upgrade(init, baselines)
+    return await upgrade(init, learned)
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
     // The running release may have left work on the copy that it would finish before a real switch.
-    if (isCopyUsed) {
+    if (learned.isCopyUsed) {
       assertCopied(await copyAgain(init))
-      return upgradeUnlessInconclusive(init, baselines, false)
+      return upgradeUnlessInconclusive(init, { baselines: learned.baselines })
     }
     if (!init.launcher.isMuted()) return excuseFailure(init, thrown)
     // A failure after the replay has no output (R23). A run without the replay shows its cause, such as a full disk.
     assertCopied(await copyAgain(init))
-    const outcome = await upgradeUnlessInconclusive(init, [], false)
+    const outcome = await upgradeUnlessInconclusive(withoutCount(init), { baselines: [] })
     if (outcome.skipped === undefined) throw thrown
     return outcome
   }
@@ -357,34 +323,37 @@ async function excuseFailure(init: OnCopy, thrown: unknown): Promise<Outcome> {
   return need === 'likely' ? { skipped: words } : inconclusive('writesOutside', words, message)
 }
 
-async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
+async function upgrade(init: OnCopy, { baselines, observed }: Learned): Promise<Outcome> {
   const { plan, back, serving, stateDirectory, signal } = init
   const runner = runnerOn(init)
-  const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = []) => {
+  const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = [], counts?: CountOrder) => {
     const clock = new SwitchClock()
     try {
       await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
       const { pauseMs, stagesMs } = clock.timings()
       const replay = await replayOn(init, runner, replayed)
       const portWaitMs = runner.started?.processes.portWaitMs || undefined
+      const next = counts && (await observeNext(init, runner))
       // The real switch begins with a stop, which this one stands in for.
       const stoppingMs = performance.now()
       await runner.stop()
-      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs }
+      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs, next }
     } finally {
       await runner.stop()
     }
   }
+  const endCount = init.counts && (await beginCount(init, init.counts, observed))
   init.onProgress({ stage: 'rehearsing' })
   const before = await sizeOfCopyOnDisk(runner.environment)
   await runner.occupy({ space: serving.meta.spaces.object }, signal)
-  const { pauseMs, stagesMs, replay, portWaitMs } = await run(plan, serving.meta, baselines)
+  const { pauseMs, stagesMs, replay, portWaitMs, next } = await run(plan, serving.meta, baselines, init.counts)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
     bytesAfter: await sizeOfCopiedData(runner.environment),
     diskBytes: (await sizeOfCopyOnDisk(runner.environment)) - before
   }
-  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay, portWaitMs }) }
+  const found = defined({ replay, portWaitMs, count: next && (await endCount?.(next)), isEarly: next?.isEarly })
+  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...found }
   if (back === undefined) return outcome
   const timings = await run(back).catch((error: unknown) => Promise.reject(rollbackTestFailed(error, back)))
   const old = directoryOf(stateDirectory, serving.meta.spaces.object)
@@ -416,27 +385,6 @@ async function failureOfRunning(init: OnCopy): Promise<string | undefined> {
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
     return messageOf(thrown)
-  }
-}
-
-function mayStartRunning(init: OnCopy): boolean {
-  return rehearsalCommandOf(jobOf(init, init.serving.plan.object).program) !== undefined
-}
-
-/** Runs the running version's program on the copy, for the time of `work`. */
-async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
-  const { plan, meta } = init.serving
-  // `instar why` must keep showing the output of the new version.
-  const runner = runnerOn(init, true)
-  try {
-    // Like the new version, it must open all ports that are open now.
-    await runner.start(
-      { ...jobOf({ ...init, runner }, plan.object), previousVersion: meta.current },
-      meta.spaces.object
-    )
-    return await work(runner)
-  } finally {
-    await runner.stop()
   }
 }
 

@@ -1,0 +1,101 @@
+// The work of the *counter*, a process that sees the files of a copy read-only in a sandbox. No query of SQLite can be interrupted, so the
+// peer kills a counter that runs out of time. The counter therefore reports each result at once, and does the cheap work first: the
+// folders, then the databases from the smallest on, and last the cells of large tables.
+
+import { lstatSync, readdirSync } from 'node:fs'
+import type { DatabaseSync } from 'node:sqlite'
+import type { CounterLine } from './counter-output.js'
+import { countOrdinaryFiles, isDatabaseTree, isRepository, isSqliteFile } from './database-files.js'
+import { isTransient } from './inventory.js'
+import { countCells, countRows, withDatabase } from './sqlite-tables.js'
+
+/** The input of the counter. Each entry has its name in the inventory, and its path in the sandbox. */
+export interface CounterOrder {
+  readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
+  /** SQLite files outside these folders. */
+  readonly databases: CounterOrder['folders']
+  /** The search of the folders ends after this time, or after this many folders. */
+  readonly searchMs: number
+  readonly foldersMax: number
+}
+
+interface Entry {
+  readonly name: string
+  /** A file's name need not be valid UTF-8. */
+  readonly path: Buffer
+}
+
+type Report = (line: CounterLine) => void
+
+const largeTableRows = 100_000
+
+/** Counts files, rows and cells. It follows no link. */
+export function countFiles(order: CounterOrder, report: Report): void {
+  const files = [...searchFolders(order, report), ...order.databases.map(toEntry)]
+    .map(each => ({ ...each, bytes: lstatSync(each.path).size }))
+    .sort((a, b) => a.bytes - b.bytes)
+  report({ kind: 'searched', databases: files.map(each => each.name) })
+  const large: Array<{ file: Entry; table: string; rows: number }> = []
+  const reportCells = (database: DatabaseSync, { name }: Entry, table: string): void =>
+    attempt(() => report({ kind: 'cells', name, table, columns: countCells(database, table) }))
+  for (const file of files)
+    attempt(() =>
+      withDatabase(file.path, database => {
+        const tables = countRows(database)
+        report({ kind: 'rows', name: file.name, tables })
+        for (const { name: table, rows } of tables.filter(each => !isTransient(each.name)))
+          if (rows > largeTableRows) large.push({ file, table, rows })
+          else reportCells(database, file, table)
+      })
+    )
+  for (const { file, table } of large.sort((a, b) => a.rows - b.rows))
+    attempt(() => withDatabase(file.path, database => reportCells(database, file, table)))
+}
+
+/** Reports the number of files in each folder, and returns the SQLite files. Outer folders come first, because most databases lie there. */
+function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: Report): Entry[] {
+  const endMs = performance.now() + searchMs
+  const isLate = (): boolean => performance.now() > endMs
+  const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
+  const search = ({ name, path }: Entry): 'done' | 'late' => {
+    const names = readdirSync(path, 'latin1')
+    if (isDatabaseTree(names)) return 'done'
+    if (isRepository(names)) {
+      // Git packs its objects and references, so a repository counts as one file of the folder above.
+      report({ kind: 'files', name: name.replace(/\/[^/]+$/, ''), files: 1 })
+      return 'done'
+    }
+    const files: string[] = []
+    for (const own of names.map(each => Buffer.from(`/${each}`, 'latin1'))) {
+      if (isLate()) return 'late'
+      const entry = { name: name + own.toString(), path: Buffer.concat([path, own]) }
+      if (isTransient(entry.name)) continue
+      const stats = lstatSync(entry.path)
+      if (stats.isDirectory()) queue.push(entry)
+      else if (stats.isFile() && isSqliteFile(entry.path, stats.size)) databases.push(entry)
+      else if (stats.isFile()) files.push(own.toString().slice(1))
+    }
+    report({ kind: 'files', name, files: countOrdinaryFiles(files) })
+    return 'done'
+  }
+  for (const [i, folder] of queue.entries())
+    try {
+      if (i >= foldersMax || isLate() || search(folder) === 'late') unfinished.add(folder.name.split('/', 2).join('/'))
+    } catch {
+      report({ kind: 'unreadable', name: folder.name })
+    }
+  for (const name of unfinished) report({ kind: 'unfinished', name })
+  return databases
+}
+
+function toEntry({ name, path }: CounterOrder['folders'][number]): Entry {
+  return { name, path: Buffer.from(path) }
+}
+
+function attempt(work: () => void): void {
+  try {
+    work()
+  } catch {
+    // The peer reports each missing result as a gap. The error itself could quote stored values (R23).
+  }
+}

@@ -1,0 +1,66 @@
+// The counter opens files that the service has written, so the peer does not trust its output. All sentences come from this file (R23).
+
+import * as z from 'zod'
+import { isTransient, type ColumnInventory, type Gap, type Inventory, type TableInventory } from './inventory.js'
+
+const name = z.string().transform(toPrintableName)
+const amount = z.int().min(0).max(1e12)
+const tables = z.array(z.object({ name, rows: amount, parents: z.array(name).readonly() }))
+const columns = z.array(z.object({ name, filled: amount, varies: z.boolean() }))
+
+const lineSchema = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('files'), name, files: amount }),
+  z.object({ kind: z.literal(['unreadable', 'unfinished']), name }),
+  z.object({ kind: z.literal('searched'), databases: z.array(name) }),
+  z.object({ kind: z.literal('rows'), name, tables }),
+  z.object({ kind: z.literal('cells'), name, table: name, columns })
+])
+
+/** One result of the counter. `searched` follows the last folder, and announces the databases. */
+export type CounterLine = z.infer<typeof lineSchema>
+
+const folderCauses = { unreadable: 'the folder cannot be read', unfinished: 'the folder has too many entries' }
+
+/** Makes a name that the service has chosen safe for the operator's terminal. */
+export function toPrintableName(text: string): string {
+  return text.slice(0, 1000).replace(/[\p{Cc}\p{Cf}]/gu, '?')
+}
+
+/** Returns undefined for an invalid line, such as the last one of a killed counter. */
+export function parseCounterLine(text: string): CounterLine | undefined {
+  try {
+    return lineSchema.parse(JSON.parse(text))
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Joins the results of a counter. Each missing result becomes a gap.
+ *
+ * @param parts the names of all folders and files in its order
+ * @param failure why the counter has ended early
+ */
+export function toInventory(lines: readonly CounterLine[], parts: readonly string[], failure?: string): Inventory {
+  const [folders, gaps] = [new Map<string, number>(), new Array<Gap>()]
+  const rows = new Map<string, ReadonlyArray<Omit<TableInventory, 'columns'>>>()
+  const cells = new Map<string, readonly ColumnInventory[]>()
+  let found: readonly string[] | undefined
+  for (const line of lines)
+    if (line.kind === 'files') folders.set(line.name, (folders.get(line.name) ?? 0) + line.files)
+    else if (line.kind === 'searched') found = line.databases
+    else if (line.kind === 'rows') rows.set(line.name, line.tables)
+    else if (line.kind === 'cells') cells.set(`${line.name}/${line.table}`, line.columns)
+    else gaps.push({ name: line.name, cause: folderCauses[line.kind] })
+  for (const name of found ?? parts)
+    if (!rows.has(name)) gaps.push({ name, cause: failure ?? 'SQLite cannot read the file' })
+  const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
+    const name = `${database}/${table.name}`
+    // This gap names the columns, so that the rows still count.
+    if (!cells.has(name) && !isTransient(table.name))
+      gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
+    return { ...table, columns: cells.get(name) ?? [] }
+  }
+  const databases = [...rows].map(([name, all]) => ({ name, tables: all.map(each => withColumns(name, each)) }))
+  return { databases, folders, gaps }
+}

@@ -1,0 +1,56 @@
+// Recognises the files of databases. Their number says nothing about the data, because a compaction merges them.
+
+import { closeSync, constants, openSync, readSync } from 'node:fs'
+
+const sqliteHeader = 'SQLite format 3\0'
+
+/** A folder with all entries of one list belongs to a database, together with its subfolders. */
+const treeMarkers = {
+  PostgreSQL: ['PG_VERSION'],
+  MariaDB: ['aria_log_control'],
+  MySQL: ['ibdata1'],
+  MongoDB: ['WiredTiger'],
+  ClickHouse: ['metadata', 'store', 'uuid'],
+  Prometheus: ['chunks_head', 'wal'],
+  VictoriaMetrics: ['flock.lock', 'data'],
+  JetStream: ['meta.inf', 'meta.sum'],
+  RabbitMQ: ['msg_stores'],
+  Bleve: ['index_meta.json']
+}
+
+/** These files mark LevelDB and RocksDB, Badger, and Lucene. Such a database has no subfolders, so those can hold other data. */
+const flatMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
+
+/** The logs and segments of SQLite, Redis, etcd, InfluxDB and others, and the files that exist only while a server runs. */
+const ownFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
+
+/** Whether a folder with these entries holds only a database. */
+export function isDatabaseTree(names: readonly string[]): boolean {
+  return Object.values(treeMarkers).some(markers => markers.every(each => names.includes(each)))
+}
+
+/** Whether a folder with these entries is a Git repository. */
+export function isRepository(names: readonly string[]): boolean {
+  return ['HEAD', 'objects', 'refs'].every(each => names.includes(each))
+}
+
+/** Counts those files of one folder that belong to no database. */
+export function countOrdinaryFiles(names: readonly string[]): number {
+  return names.some(each => flatMarker.test(each)) ? 0 : names.filter(each => !ownFile.test(each)).length
+}
+
+/** Whether a regular file of this size is a SQLite database. Such a file consists of whole pages, so most others need not be opened. */
+export function isSqliteFile(path: string | Buffer, bytes: number): boolean {
+  return bytes > 0 && bytes % 512 === 0 && loadHeader(path) === sqliteHeader
+}
+
+/** Returns the first 16 bytes of a regular file, as Latin-1. */
+export function loadHeader(path: string | Buffer): string {
+  const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
+  try {
+    const header = Buffer.alloc(sqliteHeader.length)
+    return header.toString('latin1', 0, readSync(file, header))
+  } finally {
+    closeSync(file)
+  }
+}

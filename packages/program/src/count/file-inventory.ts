@@ -1,0 +1,117 @@
+// Starts the counter (count-files.ts) on the files of a copy.
+
+import { realpathSync } from 'node:fs'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import { durationWords, invariant } from '@instar/core'
+import { fileHelper } from '@instar/disk'
+import type { Namespaces, Reach, RootLayers, RunningCommand } from '@instar/sandbox'
+import { useFileHelper } from '../helper/file-helper.js'
+import type { ProgramJob } from '../launch/environment.js'
+import { untilExit } from '../launch/job.js'
+import type { CounterOrder } from './count-files.js'
+import { parseCounterLine, toInventory, type CounterLine } from './counter-output.js'
+import type { Inventory } from './inventory.js'
+
+/** The copy of the data folder, of a volume, or of an image's root. */
+export interface CountedPart {
+  /** The beginning of its paths in the inventory. */
+  readonly name: string
+  readonly folder: string
+  /** Set if `folder` has only the changes to a snapshot. */
+  readonly overlay?: RootLayers | undefined
+  /** If set, only these SQLite files count. Each path begins with a slash. */
+  readonly only?: readonly string[]
+}
+
+type CounterJob = Pick<ProgramJob, 'launcher' | 'version' | 'signal'>
+
+const countMsMax = 60_000
+const foldersMax = 100_000
+const outputBytesMax = 32 * 1024 * 1024
+const counterPath = '/instar/counter.mjs'
+
+/** Counts the SQLite files and folders of a copy on which no program runs. A failure becomes a gap. @throws only the reason of the signal */
+export async function takeFileInventory(
+  job: CounterJob,
+  parts: readonly CountedPart[],
+  limitMs = countMsMax
+): Promise<Inventory> {
+  if (parts.length === 0) return toInventory([], [])
+  const [lines, late] = [new Array<CounterLine>(), AbortSignal.timeout(limitMs)]
+  let namespaces: Namespaces | undefined
+  let isComplete = false
+  try {
+    namespaces = await mountOverlays(job, parts)
+    const reach = toReach(parts, namespaces)
+    // The output of an `exec` reaches no log, and a muted launcher leaves it alone.
+    const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
+    const counter = await job.launcher.start({ ...command, reach, version: job.version })
+    const reading = exchange(counter, toOrder(parts, limitMs), lines)
+    isComplete = (await untilExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)).code === 0
+  } catch {
+    // The gaps report the failure.
+    job.signal.throwIfAborted()
+  } finally {
+    await namespaces?.close()
+  }
+  const failure = late.aborted ? `the count took longer than ${durationWords(limitMs)}` : 'the counting process failed'
+  const names = parts.map(each => each.name)
+  return toInventory(lines, names, isComplete ? undefined : failure)
+}
+
+/** Returns undefined if the counter needs neither an overlay nor the users of containers. */
+async function mountOverlays({ launcher }: CounterJob, parts: readonly CountedPart[]): Promise<Namespaces | undefined> {
+  const roots = new Map(parts.flatMap(({ name, overlay }) => (overlay ? [[name, overlay] as const] : [])))
+  const users = fileHelper && (await useFileHelper())
+  return roots.size > 0 || users ? launcher.openNamespaces({ roots, users, isVolatile: true }) : undefined
+}
+
+function toReach(parts: readonly CountedPart[], namespaces: Namespaces | undefined): Reach {
+  const script = realpathSync(fileURLToPath(new URL('../../dist/bundled/counter-process.js', import.meta.url)))
+  const plain = parts.flatMap(({ folder, overlay }, i) => (overlay ? [] : { from: folder, to: toPartPath(i) }))
+  return {
+    isRehearsal: true,
+    readsAllOwners: true,
+    namespaces,
+    read: [{ from: script, to: counterPath }, ...plain],
+    overlays: parts.flatMap(({ name, overlay }, i) => (overlay ? { name, path: toPartPath(i), isReadOnly: true } : []))
+  }
+}
+
+function toOrder(parts: readonly CountedPart[], limitMs: number): CounterOrder {
+  return {
+    folders: parts.flatMap(({ name, only }, i) => (only ? [] : { name, path: toPartPath(i) })),
+    databases: parts.flatMap(({ name, only = [] }, i) =>
+      only.map(path => ({ name: name + path, path: toPartPath(i) + path }))
+    ),
+    searchMs: limitMs / 2,
+    foldersMax
+  }
+}
+
+function toPartPath(index: number): string {
+  return `/instar/parts/${index}`
+}
+
+/** Sends the order, and adds the results to `lines` until the output ends. Never rejects, because the exit code reports a failure. */
+function exchange(counter: RunningCommand, order: CounterOrder, lines: CounterLine[]): Promise<void> {
+  const { stdin, stdout, stderr } = counter.streams
+  invariant(stdin !== null && stdout !== null && stderr !== null, 'an exec has all three streams')
+  const ignore = (): void => undefined
+  let bytes = 0
+  stdin.on('error', ignore).end(JSON.stringify(order))
+  stderr.on('error', ignore).resume()
+  stdout.on('data', (chunk: Buffer) => {
+    bytes += chunk.length
+    if (bytes <= outputBytesMax) return
+    stdout.destroy()
+    void counter.kill()
+  })
+  const reader = createInterface(stdout).on('error', ignore)
+  reader.on('line', text => {
+    const line = parseCounterLine(text)
+    if (line !== undefined) lines.push(line)
+  })
+  return new Promise(resolve => stdout.once('close', () => resolve()))
+}

@@ -1,0 +1,57 @@
+// Finds the databases that an image has written outside its volumes. The next image starts with an empty root (files/roots.ts).
+
+import { createHash } from 'node:crypto'
+import { createReadStream, lstatSync } from 'node:fs'
+import { fileHelper } from '@instar/disk'
+import { resolveInRoot } from '@instar/sandbox'
+import { writtenFilesIn } from '../files/roots.js'
+import { isSqliteFile } from './database-files.js'
+import { isTransient } from './inventory.js'
+
+/** A database file, by its path in the image. */
+export interface RootDatabase {
+  readonly path: string
+  /** Includes the write-ahead log of SQLite. */
+  readonly bytes: number
+  readonly isSqlite: boolean
+}
+
+/** Below /etc, such names belong to lookup tables that a start script compiles, such as the mail aliases. */
+const databaseName = /^(?!\/etc\/).*(\.(db|db3|sqlite3?|duckdb|mdb|bolt)|\/(pg_control|ibdata1|WiredTiger\.wt))$/i
+
+/** Package managers, mail servers and other tools of the system rebuild these databases. */
+const systemPaths = [
+  /^\/var\/(lib|spool)\/(apt|dpkg|rpm|dnf|yum|PackageKit|command-not-found|[mp]locate|misc|sss|postfix|exim4?|fail2ban)\//,
+  /^\/usr\/lib\/sysimage\//,
+  /\/(\.npm|\.pki|\.mozilla|nssdb|\.config\/(chromium|google-chrome|libreoffice))\//,
+  /\/(aliases|cert[89]|key[34]|secmod|Thumbs)\.db$/
+]
+
+/** Lists the databases in the copy of a root whose content differs from the image's. No program may run on that copy. */
+export async function findRootDatabases(root: string, findImage: () => Promise<string>): Promise<RootDatabase[]> {
+  if (fileHelper) return fileHelper.call('findRootDatabases', root, findImage)
+  const [files, found] = [await writtenFilesIn(root), new Array<RootDatabase>()]
+  let image: string | undefined
+  for (const { path, bytes } of files) {
+    if (isTransient(path) || systemPaths.some(each => each.test(path))) continue
+    const isSqlite = isSqliteFile(root + path, bytes)
+    if (!isSqlite && !databaseName.test(path)) continue
+    const logBytes = files.find(each => each.path === `${path}-wal`)?.bytes ?? 0
+    image ??= await findImage()
+    // A root also gets a copy of each file whose owner or time has changed.
+    if (logBytes > 0 || !(await hasSameContent(root + path, bytes, image + resolveInRoot(image, path))))
+      found.push({ path, bytes: bytes + logBytes, isSqlite })
+  }
+  return found
+}
+
+async function hasSameContent(file: string, bytes: number, original: string): Promise<boolean> {
+  const stats = lstatSync(original, { throwIfNoEntry: false })
+  return stats?.isFile() === true && stats.size === bytes && (await hashFile(file)) === (await hashFile(original))
+}
+
+async function hashFile(path: string): Promise<string> {
+  const hash = createHash('sha256')
+  for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer)
+  return hash.digest('hex')
+}

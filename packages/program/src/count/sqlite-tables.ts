@@ -1,0 +1,98 @@
+// Counts the rows and cells of a SQLite file. This code runs only in the counter's sandbox, because the service has written that file.
+// The queries need none of the program's collations, functions and extensions.
+
+import { copyFileSync, lstatSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { loadHeader } from './database-files.js'
+import type { ColumnInventory, TableInventory } from './inventory.js'
+
+/** The rollback of an interrupted transaction needs a copy of the file, which lies in memory. */
+const copiedBytesMax = 128 * 1024 * 1024
+
+/** Gives `work` the committed content of a database that no process has open. Changes none of its files. */
+export function withDatabase<T>(path: Buffer, work: (database: DatabaseSync) => T): T {
+  const [journal, log] = [withSuffix(path, '-journal'), withSuffix(path, '-wal')]
+  if (sizeOfFile(journal) === 0 || loadHeader(journal).startsWith('\0')) {
+    const uri = `file:${path.toString('hex').replace(/../g, '%$&')}`
+    return withConnection(`${uri}?mode=ro&${sizeOfFile(log) > 0 ? 'vfs=unix-none' : 'immutable=1'}`, work)
+  }
+  if (sizeOfFile(path) + sizeOfFile(journal) > copiedBytesMax) throw new Error('the file is too large for a rollback')
+  const folder = mkdtempSync(join(tmpdir(), 'instar-count-'))
+  try {
+    copyFileSync(path, join(folder, 'copy'))
+    copyFileSync(journal, join(folder, 'copy-journal'))
+    return withConnection(join(folder, 'copy'), work)
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
+}
+
+/** Lists the tables that have rows of their own. */
+export function countRows(database: DatabaseSync): Array<Omit<TableInventory, 'columns'>> {
+  const list = (sql: string, ...values: string[]): string[] =>
+    database
+      .prepare(sql)
+      .all(...values)
+      .map(row => String(row['name']))
+  // SQLite recognises only the shadow tables of its own modules.
+  const unknown = list(`SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
+    AND sql NOT LIKE '%USING fts%' AND sql NOT LIKE '%USING rtree%'`)
+  const names = list("SELECT name FROM pragma_table_list WHERE type = 'table' ORDER BY name").filter(
+    name => !['sqlite', ...unknown].some(owner => name.startsWith(`${owner}_`))
+  )
+  // A foreign key may spell its table in another case.
+  const parents = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
+  return names.map(name => ({ name, rows: countRowsIn(database, name), parents: list(parents, name) }))
+}
+
+/** Counts the filled cells in each column of a table, except for generated columns. */
+export function countCells(database: DatabaseSync, table: string): ColumnInventory[] {
+  const columns = database.prepare('SELECT name FROM pragma_table_info(?)').all(table)
+  const names = columns.map(row => String(row['name']))
+  const from = `FROM ${quote(table)} NOT INDEXED`
+  // `octet_length` does not load a large value.
+  const whereFilled = (name: string): string => `WHERE octet_length(${quote(name)}) > 0`
+  const counts = names.map((name, i) => `count(*) FILTER (${whereFilled(name)}) AS "${i}"`)
+  const row = database.prepare(`SELECT ${counts.join()} ${from}`).get()
+  return names.map((name, i) => {
+    const [filled, value, cells] = [Number(row?.[i]), `${quote(name)} COLLATE BINARY`, `${from} ${whereFilled(name)}`]
+    const other = `SELECT 1 ${cells} AND ${value} <> (SELECT ${value} ${cells} LIMIT 1) LIMIT 1`
+    return { name, filled, varies: filled > 1 && database.prepare(other).get() !== undefined }
+  })
+}
+
+function countRowsIn(database: DatabaseSync, table: string): number {
+  try {
+    return Number(database.prepare(`SELECT count(*) AS n FROM ${quote(table)} NOT INDEXED`).get()?.['n'])
+  } catch (thrown) {
+    if (!/collation|no query solution/.test(String(thrown))) throw thrown
+    // No query can read a table WITHOUT ROWID whose key has an unknown collation. Each cell of its pages is one row.
+    return Number(database.prepare('SELECT sum(ncell) AS n FROM dbstat WHERE name = ?').get(table)?.['n'])
+  }
+}
+
+function withConnection<T>(location: string, work: (database: DatabaseSync) => T): T {
+  const database = new DatabaseSync(location)
+  try {
+    // In this mode, SQLite keeps the index of the write-ahead log in memory, and needs no file `-shm`.
+    database.exec('PRAGMA locking_mode = EXCLUSIVE')
+    return work(database)
+  } finally {
+    database.close()
+  }
+}
+
+function withSuffix(path: Buffer, suffix: string): Buffer {
+  return Buffer.concat([path, Buffer.from(suffix)])
+}
+
+function sizeOfFile(path: Buffer): number {
+  const stats = lstatSync(path, { throwIfNoEntry: false })
+  return stats?.isFile() === true ? stats.size : 0
+}
+
+function quote(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`
+}

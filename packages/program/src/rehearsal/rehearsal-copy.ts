@@ -1,0 +1,122 @@
+// Makes the copy of a rehearsal, and runs programs on it.
+
+import { closing, InstarError, programsOfPlan, rehearsalCommandOf } from '@instar/core'
+import { noLinks, type ScratchFolder } from '@instar/disk'
+import { NotTried, type SampledRead, type Served, type StateRehearsal } from '@instar/driver'
+import type { RootLayers } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { withoutOtherStates } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import { ProgramRunner } from '../processes/program-runner.js'
+import { StateRecord } from '../switch/state-record.js'
+import { jobOf } from '../switch/switch-steps.js'
+import { copyDatabases, obstacleToDatabases, type CopiedData } from './database-copies.js'
+import { findObstacleToIsolation, listLivePaths } from './live-paths.js'
+import type { MutingLauncher } from './muting-launcher.js'
+import { createRehearsalEnvironment } from './rehearsal-environment.js'
+import { copyFiles } from './rehearsal-files.js'
+import type { Visit } from './replay-target.js'
+
+/** The order to rehearse the upgrade of a program. */
+export interface ProgramRehearsal extends StateRehearsal {
+  /** The runner of the real program. */
+  readonly runner: ProgramRunner
+  readonly serving: Served | undefined
+  readonly network: string
+  readonly values: ConfigValues
+  /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
+  readonly scratch: ScratchFolder
+  readonly visit: Visit
+  /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
+  readonly sample?: (() => readonly SampledRead[]) | undefined
+  readonly log: Logger
+}
+
+/** A rehearsal that has a place for its copy. */
+export interface OnCopy extends ProgramRehearsal, CopiedData {
+  readonly serving: Served
+  readonly overlays: Map<string, RootLayers> | undefined
+  readonly launcher: MutingLauncher
+  /** Set if the count waits for the end of each first start. */
+  readonly isPatient?: true
+}
+
+/** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
+export async function copyData(init: OnCopy) {
+  const copied = await copyFolders(init)
+  const torn = 'a consistent copy of the files would suspend the running program for too long'
+  // A dump shows the moment of its start, so the rows are only a little newer than the files.
+  const obstacle = copied.isTorn ? torn : await findObstacleToCopy(init)
+  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
+}
+
+async function copyFolders(init: OnCopy) {
+  const [{ serving, onProgress }, { running }] = [init, init.runner]
+  try {
+    if (running?.job.version !== serving.meta.current) throw notRunning()
+    const signal = AbortSignal.any([init.signal, running.over])
+    onProgress({ stage: 'copying' })
+    const first = { className: serving.plan.className, meta: withoutOtherStates(serving.meta) }
+    await closing(await StateRecord.open(init, first), () => Promise.resolve())
+    return await copyFiles(init, running, signal)
+  } catch (thrown) {
+    throw new NotTried(running?.over.aborted === true ? notRunning() : thrown)
+  }
+}
+
+/** Replaces the copy by a fresh one, and returns its obstacle. */
+export async function copyAgain(init: OnCopy): Promise<string | undefined> {
+  await noLinks.remove(init.stateDirectory)
+  const { obstacle } = await copyData(init)
+  init.launcher.unmute()
+  return obstacle
+}
+
+/** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
+export function assertCopied(obstacle: string | undefined): void {
+  if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
+}
+
+/** Returns the error that makes the peer rehearse again when its program runs. */
+export function notRunning(): InstarError {
+  return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
+}
+
+/** Says why a second instance of the program could cause harm. */
+async function findObstacleToCopy(init: OnCopy): Promise<string | undefined> {
+  const { plan, back, runner, values } = init
+  const programs = [plan, back ?? plan].flatMap(programsOfPlan)
+  if (programs.some(each => rehearsalCommandOf(each) === undefined))
+    return 'the author does not allow a second instance of the program'
+  if (runner.environment.launcher.sandbox === undefined) return 'this peer has no sandbox'
+  const job = jobOf(init, plan.object)
+  return obstacleToDatabases(programs, values) ?? findObstacleToIsolation(job, listLivePaths(job, programs))
+}
+
+/** Creates a runner for the copy. With `isQuiet`, the peer does not keep the output of its failures. */
+export function runnerOn(init: OnCopy, isQuiet = false): ProgramRunner {
+  const environment = createRehearsalEnvironment({ ...init.runner.environment, launcher: init.launcher }, init)
+  return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
+}
+
+/** Whether the authors allow a second instance of the running release. */
+export function mayStartRunning(init: OnCopy): boolean {
+  return rehearsalCommandOf(jobOf(init, init.serving.plan.object).program) !== undefined
+}
+
+/** Runs the running version's program on the copy, for the time of `work`. */
+export async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
+  const { plan, meta } = init.serving
+  // `instar why` must keep showing the output of the new version.
+  const runner = runnerOn(init, true)
+  try {
+    // Like the new version, it must open all ports that are open now.
+    await runner.start(
+      { ...jobOf({ ...init, runner }, plan.object), previousVersion: meta.current },
+      meta.spaces.object
+    )
+    return await work(runner)
+  } finally {
+    await runner.stop()
+  }
+}

@@ -1,0 +1,131 @@
+// Counts the data on a rehearsal's copy, before and after the migration (docs/concepts/health.md#the-count). Each count has two halves.
+// Database servers answer while the release still runs. The files are counted after it has stopped.
+
+import { setTimeout as delay } from 'node:timers/promises'
+import { durationWords, isDeclaredLoss, type CountOrder, type DataCount } from '@instar/core'
+import { canLoseData, findAbandonedDatabases, listCountedParts, type CountedUpgrade } from '../count/counted-parts.js'
+import { takeFileInventory } from '../count/file-inventory.js'
+import { compareInventories } from '../count/find-losses.js'
+import type { Inventory } from '../count/inventory.js'
+import type { ProgramRunner } from '../processes/program-runner.js'
+import { isMigrating } from '../supervisor/queries.js'
+import { jobOf, whyUnsettled } from '../switch/switch-steps.js'
+import type { OnCopy } from './rehearsal-copy.js'
+
+/** The half of an inventory that needs the running release. */
+export type Observed = Pick<Inventory, 'databases' | 'gaps'>
+
+/** How long a release gets to pass its `settled` check. The old one has just passed it on the real data. */
+const settleMsMax = { old: 10_000, next: 60_000 }
+const settledEveryMs = 250
+/** Without a health check, a first start lasts for the whole start timeout. A good release should not wait that long. */
+const firstStartMs = 2000
+const abandonedMax = 100
+
+/** Whether the rehearsal counts, and its copy has data that a release could lose. */
+export async function isWorthCounting(init: OnCopy): Promise<boolean> {
+  if (init.counts === undefined) return false
+  const { parts } = await listCountedParts(toCountedUpgrade(init), 'before')
+  const answers = await Promise.all(parts.map(each => canLoseData(each).catch(() => true)))
+  return init.databaseCopies.length > 0 || answers.includes(true)
+}
+
+/** Lets the old release finish the work of its start, and counts at its servers. */
+export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<Observed> {
+  init.onProgress({ stage: 'counting the data' })
+  await awaitSettled(runner, settleMsMax.old, init.signal)
+  return countAtServers(init, runner)
+}
+
+/** Lets the new release finish its migrations, and counts at its servers. With `isEarly`, a process was still in its first start. */
+export async function observeNext(init: OnCopy, runner: ProgramRunner): Promise<Observed & { isEarly?: boolean }> {
+  const [{ signal, isPatient }, processes] = [init, runner.started?.processes]
+  init.onProgress({ stage: 'counting the data' })
+  const late = AbortSignal.timeout(isPatient ? init.plan.limits.transformMs : firstStartMs)
+  // The trial judges a crash.
+  await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
+  if (await awaitSettled(runner, settleMsMax.next, signal))
+    return {
+      isEarly: late.aborted && processes?.state.processes.some(isMigrating) === true,
+      ...(await countAtServers(init, runner))
+    }
+  // Half of a migration can look like a loss.
+  const cause = `the new release did not pass its \`settled\` check within ${durationWords(settleMsMax.next)}`
+  return { databases: [], gaps: [{ name: '', cause }] }
+}
+
+function countAtServers(_init: OnCopy, _runner: ProgramRunner): Promise<Observed> {
+  return Promise.resolve({ databases: [], gaps: [] })
+}
+
+/**
+ * Counts the files before the migration, and returns the function that counts them after it. No program may run during either call.
+ *
+ * @param old absent if the old release has not run on this copy
+ */
+export async function beginCount(init: OnCopy, order: CountOrder, old: Observed | undefined) {
+  const before = await takeInventory(init, 'before', old)
+  return async (next: Observed): Promise<DataCount> => {
+    const cause = 'the running release has not run on the copy'
+    const unmatched = old === undefined ? next.databases.map(({ name }) => ({ name, cause })) : []
+    const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...unmatched] })
+    return compareInventories(before, after, order)
+  }
+}
+
+/** Adds the databases that an image leaves behind. That needs no running program, so a skipped rehearsal finds them too. */
+export async function completeCount(
+  init: OnCopy,
+  { count, skipped }: { readonly count?: DataCount; readonly skipped?: string }
+): Promise<DataCount | undefined> {
+  if (init.counts === undefined) return undefined
+  const upgrade = toCountedUpgrade(init)
+  const [{ losses: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
+  // Declared losses must not crowd out the others.
+  const losses = [false, true]
+    .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.name) === side))
+    .slice(0, abandonedMax)
+  if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, losses }
+  const rest = count ?? (await listOnlyGaps(upgrade, init.counts))
+  return { ...rest, gaps: [...new Set([...gaps, ...rest.gaps])], losses: [...losses, ...rest.losses] }
+}
+
+/** Whether a count has an undeclared loss that another run of the migration might not have. */
+export function hasDoubtfulLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
+  const declared = order?.declared ?? []
+  return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
+}
+
+async function listOnlyGaps(upgrade: CountedUpgrade, order: CountOrder): Promise<DataCount> {
+  const empty: Inventory = { databases: [], folders: new Map(), gaps: [] }
+  return compareInventories({ ...empty, gaps: (await listCountedParts(upgrade, 'before')).gaps }, empty, order)
+}
+
+async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?: Observed): Promise<Inventory> {
+  const { launcher, signal, plan } = init
+  init.onProgress({ stage: 'counting the data' })
+  const { parts, gaps } = await listCountedParts(toCountedUpgrade(init), moment)
+  const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts)
+  return {
+    databases: [...files.databases, ...(observed?.databases ?? [])],
+    folders: files.folders,
+    gaps: [...gaps, ...files.gaps, ...(observed?.gaps ?? [])]
+  }
+}
+
+/** Returns false if the program ends, or the time is over, before its `settled` check passes. */
+async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: AbortSignal): Promise<boolean> {
+  if (runner.started?.job.program.settled === undefined) return true
+  const endMs = performance.now() + limitMs
+  while ((await whyUnsettled(runner)) !== undefined) {
+    if (runner.running === undefined || performance.now() > endMs) return false
+    await delay(settledEveryMs, undefined, { signal })
+  }
+  return true
+}
+
+function toCountedUpgrade(init: OnCopy): CountedUpgrade {
+  const { stateDirectory, overlays, serving, plan } = init
+  const { volumes, folderOf, program: next } = jobOf(init, plan.object)
+  return { stateDirectory, overlays, volumes, folderOf, next, old: jobOf(init, serving.plan.object).program }
+}

@@ -1,0 +1,17 @@
+import { expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { http } from '../fixtures/releases.js'
+import { cascade, openForum } from './forum.js'
+
+test('R28: a release that loses rows stops without traffic, until it declares them', needs('bubblewrap'), async () => {
+  const { author, peer, toRelease } = await openForum()
+  const loss = '(comments: 1,204 rows before, 0 after)'
+  expect(await author.fail(1, toRelease(cascade))).toContain(loss)
+
+  await author.run('resume 2 --yes')
+  expect(await author.fail(1, 'peer rehearse')).toContain(loss)
+  expect(await http(peer, '/comments', {})).toBe(1204)
+
+  await author.succeed(`${toRelease(cascade)} --drops comments`)
+  expect(await http(peer, '/comments', {})).toBe(0)
+})
