@@ -11,6 +11,7 @@ import {
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
 import { parseContent } from '../../../packages/driver/dist/replay/answer.js'
+import { parseCounterLine } from '../../../packages/program/dist/count/counter-output.js'
 import {
   decodeLetter,
   encodeLetter,
@@ -76,6 +77,12 @@ export function runtimeDecoders(): readonly Decoder[] {
       covers: ['driver:parseContent'],
       seeds: [Buffer.from('0a070a0374656110071a01781d0000803f', 'hex')],
       decode: bytes => parseContent({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
+    },
+    {
+      name: 'line of the counter',
+      covers: ['program:parseCounterLine'],
+      seeds: [Buffer.from('{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"]}]}')],
+      decode: bytes => parseCounterLine(Buffer.from(bytes).toString())
     },
     {
       name: 'gRPC timeout',

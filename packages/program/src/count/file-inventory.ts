@@ -3,9 +3,9 @@
 import { realpathSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { durationWords, invariant } from '@instar/core'
+import { durationWords, invariant, messageOf, toClause } from '@instar/core'
 import { fileHelper } from '@instar/disk'
-import type { Namespaces, Reach, RootLayers, RunningCommand } from '@instar/sandbox'
+import { describeProcessExit, type Namespaces, type Reach, type RootLayers, type RunningCommand } from '@instar/sandbox'
 import { useFileHelper } from '../helper/file-helper.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { untilExit } from '../launch/job.js'
@@ -40,24 +40,28 @@ export async function takeFileInventory(
   if (parts.length === 0) return toInventory([], [])
   const [lines, late] = [new Array<CounterLine>(), AbortSignal.timeout(limitMs)]
   let namespaces: Namespaces | undefined
-  let isComplete = false
+  let failure: string | undefined
   try {
     namespaces = await mountOverlays(job, parts)
+    // Each sandbox in namespaces mounts this file.
+    namespaces?.write('hosts', '')
     const reach = toReach(parts, namespaces)
-    // The output of an `exec` reaches no log, and a muted launcher leaves it alone.
+    // The output of an `exec` reaches no log and no error, and a muted launcher leaves it alone.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
     const reading = exchange(counter, toOrder(parts, limitMs), lines)
-    isComplete = (await untilExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)).code === 0
-  } catch {
-    // The gaps report the failure.
+    const exit = await untilExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)
+    if (exit.code !== 0) failure = `the counting process failed (${describeProcessExit(exit)})`
+  } catch (thrown) {
     job.signal.throwIfAborted()
+    failure = late.aborted
+      ? `the count took longer than ${durationWords(limitMs)}`
+      : `the counting process failed (${toClause(messageOf(thrown, 300))})`
   } finally {
     await namespaces?.close()
   }
-  const failure = late.aborted ? `the count took longer than ${durationWords(limitMs)}` : 'the counting process failed'
   const names = parts.map(each => each.name)
-  return toInventory(lines, names, isComplete ? undefined : failure)
+  return toInventory(lines, names, failure)
 }
 
 /** Returns undefined if the counter needs neither an overlay nor the users of containers. */

@@ -1,0 +1,70 @@
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import type { ProgramPlan } from '@instar/core'
+import { dataPaths } from '@instar/disk'
+import { expect, it } from 'vitest'
+import { canLoseData, findAbandonedDatabases, listCountedParts } from '../../src/count/counted-parts.js'
+import { FolderVolumes } from '../../src/files/folder-volumes.js'
+import { rootNamesOf } from '../../src/files/roots.js'
+import { createTree, image, plainProgram } from '../jobs.js'
+
+type Files = Record<string, string>
+
+const sqlite = (filler = ' '): string => 'SQLite format 3\0'.padEnd(512, filler)
+const old: ProgramPlan = { ...plainProgram, image }
+const replaced = { ...old, bundle: 'other' }
+
+function write(folder: string, files: Files): string {
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, path)), { recursive: true })
+    writeFileSync(join(folder, path), text)
+  }
+  return folder
+}
+
+function createUpgrade(next: ProgramPlan, written: Files = {}) {
+  const paths = dataPaths(createTree('state'))
+  const volumes = new FolderVolumes(paths, () => ({}))
+  write(join(volumes.copyDirectoryOf(rootNamesOf(old)[0]!), 'data'), written)
+  const shipped = write(createTree(), { 'app/seed': sqlite() })
+  return { old, next, volumes, stateDirectory: paths.state, folderOf: () => Promise.resolve(shipped) }
+}
+
+it.for<[string, Files, string?]>([
+  ['by its header', { 'app/notes': sqlite() }, 'main:/app/notes'],
+  ['by its name', { 'app/bolt.db': 'x' }, 'main:/app/bolt.db'],
+  ['below /etc', { 'etc/app/app.db': sqlite() }, 'main:/etc/app/app.db'],
+  ['that the image has shipped', { 'app/seed': sqlite('x') }, 'main:/app/seed'],
+  ['with changes only in its log', { 'app/seed': sqlite(), 'app/seed-wal': 'x' }, 'main:/app/seed'],
+  ['unless it is unchanged', { 'app/seed': sqlite() }],
+  ['unless it is transient', { 'var/cache/man/x.db': 'x', 'app/sessions.db': sqlite() }],
+  ['unless the system owns it', { 'etc/postfix/virtual.db': 'x', 'var/lib/rpm/rpmdb.sqlite': sqlite() }]
+])('finds an abandoned database %s', async ([, files, name]) => {
+  expect(await findAbandonedDatabases(createUpgrade(replaced, files))).toMatchObject({
+    losses: name === undefined ? [] : [{ kind: 'database', name, after: 0 }],
+    gaps: []
+  })
+})
+
+it('keeps a database with its image, unless a new mount hides it', async () => {
+  const find = async (next: ProgramPlan) =>
+    (await findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))).losses
+  expect(await find(old)).toEqual([])
+  expect(await find({ ...old, image: { ...image, mounts: { '/app': { volume: 'data' } } } })).toHaveLength(1)
+})
+
+it('counts a dropped volume only before the migration, and reports a kept one as a gap', async () => {
+  const volumes = { media: { kind: 'folder' }, films: { kind: 'folder', kept: true } } as const
+  const upgrade = { ...createUpgrade(plainProgram), old: { ...plainProgram, volumes } }
+  mkdirSync(upgrade.volumes.copyDirectoryOf('media'), { recursive: true })
+  expect([await listCountedParts(upgrade, 'before'), await listCountedParts(upgrade, 'after')]).toMatchObject([
+    { parts: [{ name: 'data' }, { name: 'media' }], gaps: [{ name: 'films' }] },
+    { parts: [{ name: 'data' }], gaps: [] }
+  ])
+})
+
+it('needs three files or the size of a database for a loss', async () => {
+  const folders = [{ a: 'x', b: 'x' }, { a: '', b: '', c: '' }, { a: sqlite() }] as Files[]
+  const answers = folders.map(files => canLoseData({ name: 'data', folder: write(createTree(), files) }))
+  expect(await Promise.all(answers)).toEqual([false, true, true])
+})
