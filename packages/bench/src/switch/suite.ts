@@ -1,5 +1,6 @@
 import type { Suite } from '../suite.js'
 import { measureClassUpgrades } from './class-upgrades.js'
+import { measureCountCosts } from './count-cost.js'
 import { measureImageMemory } from './image-memory.js'
 import { measureOverlap } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
@@ -15,6 +16,7 @@ export const switchSuite: Suite = {
     const rounds = context.runs ?? (context.quick ? 1 : runsDefault)
     await measureProgramPauses(context, rounds)
     await measureReleaseCosts(context, rounds)
+    await measureCountCosts(context, rounds)
     await measureStackPause(context, rounds)
     await measureImageMemory(context, rounds)
     await measureOverlap(context, rounds)

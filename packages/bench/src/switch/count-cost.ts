@@ -1,0 +1,73 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { fixture } from '../fixture.js'
+import { measureCases } from '../measurement/cases.js'
+import { compare } from '../measurement/measurement.js'
+import { inEachBuild, ofOtherBuild, type Build } from '../other-build.js'
+import { cpuTimeMs, findInTree, totalCpuTimeMs } from '../processes/usage.js'
+import type { SuiteContext } from '../suite.js'
+import { longestGap } from './program-pause.js'
+
+const units = { 'counter cpu': 'ms', 'peer cpu': 'ms', rehearsal: 'ms', 'predicted pause': 'ms', pause: 'ms' }
+const waitMs = 600_000
+
+/** Measures a whole rehearsal, which counts a table of eight columns twice, and then the pause of the switch. It runs only with `--only`. */
+export async function measureCountCosts(context: SuiteContext, rounds: number): Promise<void> {
+  const subjects = context.only === undefined ? [] : await inEachBuild('count', context.against)
+  for (const rows of [10, context.quick ? 50_000 : 1_000_000]) {
+    const caseOf = (name: string): string => `${name} of ${rows} rows`
+    const samples = await measureCases(context, { subjects, rounds, caseOf, measure: it => rehearse(it.build, rows) })
+    compare({ suite: 'switch', samples, units, baselines: [ofOtherBuild('count')], caseOf }).forEach(context.report)
+  }
+}
+
+async function rehearse(build: Build, rows: number) {
+  const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
+  const database = new DatabaseSync(join(adopt, 'rows.db'))
+  database.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
+    SELECT i, i % 100 AS owner, 'title ' || i AS title, i / 7.0 AS score, 'open' AS state, 0 AS flag, NULL AS note,
+    randomblob(60) AS value FROM n; PRAGMA journal_mode = WAL`)
+  database.close()
+  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+  try {
+    const peer = network.addPeer('program')
+    await peer.start({ words: ['--allow-programs', '--http', '0'] })
+    await network.upgrade(peer, { modules: [fixture('busy-program-next')], schedule: 'manual', stable: '1h' })
+    await peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined, waitMs)
+    const beforeMs = totalCpuTimeMs(peer.pid ?? 0)
+    const rehearsing = peer.control.rehearse(2)
+    const [{ elapsedMs, pauseMs, count }, counterMs] = await Promise.all([
+      rehearsing,
+      sampleCounters(peer.pid ?? 0, rehearsing)
+    ])
+    const cpu = { 'counter cpu': counterMs, 'peer cpu': totalCpuTimeMs(peer.pid ?? 0) - beforeMs }
+    // An older build has no count.
+    if (count !== undefined && (count.counted.rows !== rows || count.gaps.length > 0))
+      throw new Error(`the count is incomplete: ${JSON.stringify(count)}`)
+    const pause = await longestGap(peer.httpUrl, async () => {
+      await peer.control.approve(2)
+      await peer.until('runs version 2', ({ running }) => running.version === 2, waitMs)
+    })
+    return { ...cpu, rehearsal: elapsedMs, 'predicted pause': pauseMs, pause }
+  } finally {
+    await network.stop()
+    rmSync(adopt, { recursive: true })
+  }
+}
+
+/** Returns the processor time of the peer's counters during `work`. The time of an ended sandbox is not added to its peer. */
+async function sampleCounters(peer: number, work: Promise<unknown>): Promise<number> {
+  const timesMs = new Map<number, number>()
+  const timer = setInterval(() => {
+    try {
+      const pid = findInTree(peer, 'counter.mjs')
+      if (pid !== undefined) timesMs.set(pid, cpuTimeMs(pid) ?? timesMs.get(pid) ?? 0)
+    } catch {
+      // A process has ended during the search.
+    }
+  }, 20)
+  await work.finally(() => clearInterval(timer))
+  return [...timesMs.values()].reduce((sum, each) => sum + each, 0)
+}
