@@ -24,7 +24,7 @@ const listRows = (path: string) => listTables(path).map(({ name, rows }) => `${n
 /** Returns a folder with the database `app`, as a crash after these statements leaves it. */
 function crashAfter(sql: string): string {
   const [live, copy] = [createTree(), createTree()]
-  const database = new DatabaseSync(join(live, 'app'), { defensive: false } as object)
+  const database = new DatabaseSync(join(live, 'app'), { defensive: false })
   database.exec(`PRAGMA synchronous = OFF; ${sql}`)
   cpSync(live, copy, { recursive: true })
   database.close()
