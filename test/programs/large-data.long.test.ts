@@ -31,7 +31,7 @@ test('a container rehearses on an overlay, and its rollback moves only what has 
     author,
     stack(`${writes}; su app -c 'echo >> /big/photos/1; rm /big/photos/3' || exit 1; touch /media/log`)
   )
-  await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
+  await author.succeed('release compose.yaml --yes --stable 1h --no-wait --drops big/photos')
   await runs(peer, 3)
   expect(await sh(peer, 'stat -c %s /big/photos/1')).toBe('10000001')
   await peer.control.rollBack(3)
