@@ -6,6 +6,7 @@ import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
 import { descendantsOf, findOpenInodes, findProcess, listenersOf, readProc, takesSignal } from './process-table.js'
 import type { ProcessTree } from './process-tree.js'
+import { findServerProcesses, type ServerProcess } from './server-processes.js'
 import type { ServiceProcess } from './service-process.js'
 
 interface RunningCommandInit {
@@ -121,6 +122,11 @@ export class RunningCommand {
     if (listeners.length === 0 || pid === this.#started.wrapper) return []
     const open = await findOpenInodes(this.#tree.members())
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
+  }
+
+  /** Describes the processes that have one of these names, without their workers. */
+  findServers(names: readonly string[]): Promise<ServerProcess[]> {
+    return findServerProcesses(this.#tree.members(), names)
   }
 
   #askToEnd(): void {

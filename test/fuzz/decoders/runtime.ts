@@ -12,6 +12,7 @@ import {
 } from '@instar/simulator-runtime/codec'
 import { parseContent } from '../../../packages/driver/dist/replay/answer.js'
 import { parseCounterLine } from '../../../packages/program/dist/count/counter-output.js'
+import { parseCatalog, parseCounts, parseDatabaseNames } from '../../../packages/program/dist/count/server-tables.js'
 import {
   decodeLetter,
   encodeLetter,
@@ -78,6 +79,7 @@ export function runtimeDecoders(): readonly Decoder[] {
       seeds: [Buffer.from('0a070a0374656110071a01781d0000803f', 'hex')],
       decode: bytes => parseContent({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
     },
+    databaseClientOutput,
     {
       name: 'line of the counter',
       covers: ['program:parseCounterLine'],
@@ -123,4 +125,18 @@ export function runtimeDecoders(): readonly Decoder[] {
     },
     { name: 'send that waits', covers: ['simulator-runtime:decodeSend'], seeds: [send], decode: decodeSend }
   ]
+}
+
+const databaseClientOutput: Decoder = {
+  name: 'output of a database client',
+  covers: ['program:parseCatalog', 'program:parseCounts', 'program:parseDatabaseNames'],
+  seeds: ['["shop"]\n', '["table","","a"]\n["column","","a","b","text"]\n["parent","","a","","c"]\n', '[3,2,1]\n'].map(
+    each => Buffer.from(each)
+  ),
+  decode: bytes => {
+    const text = Buffer.from(bytes).toString()
+    const counts = parseCounts(text, [{ schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [] }])
+    return counts ?? parseCatalog(text) ?? parseDatabaseNames(text)
+  },
+  isRead: result => result !== undefined
 }

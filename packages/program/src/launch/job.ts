@@ -63,7 +63,10 @@ export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], 
 }
 
 /** Waits for a command. If `signal` aborts, it kills the command and throws. */
-export async function untilExit(command: RunningCommand, signal: AbortSignal): Promise<ProcessExit> {
+export async function untilExit(
+  command: Pick<RunningCommand, 'exited' | 'kill'>,
+  signal: AbortSignal
+): Promise<ProcessExit> {
   const kill = (): void => void command.kill()
   signal.addEventListener('abort', kill)
   if (signal.aborted) kill()

@@ -25,7 +25,7 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { DirectPort, Launcher, Namespaces, RootLayers } from '@instar/sandbox'
+import type { DirectPort, Launcher, Namespaces, RootLayers, RunningCommand } from '@instar/sandbox'
 import type { ContainerFiles } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import { rootNameOf } from '../files/roots.js'
@@ -42,6 +42,8 @@ export interface DatabaseCopy {
   readonly binding: string
   readonly port: number
   readonly connect: () => Promise<Socket>
+  /** Starts a client that logs in to the copy as its superuser. The caller uses the streams. */
+  readonly startClient: (argv: readonly string[]) => Promise<RunningCommand>
 }
 
 /** Says whose network to open. */

@@ -128,20 +128,24 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
 
   const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
   const connect = (): Promise<Socket> => namespaces.connect(loopback, serverPort)
-  const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect }
+  const cwd = join(folderOf(stateDirectory), database.name)
+  const { PATH = '' } = inheritedEnvironment()
+  const env = { PATH, PGHOST: loopback, PGUSER: 'instar_rehearsal' }
+  const reach = { write: [cwd], namespaces, isRehearsal: true, isUnprivileged: true }
+  const startClient = (argv: readonly string[]) =>
+    launcher.start({ argv, cwd, version, source: 'exec', env: { ...env, PGDATABASE: real.database }, reach })
+  const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect, startClient }
   databaseCopies.push(copy)
   namespaces.write('hosts', `${loopback} localhost\n`)
-  const cwd = join(folderOf(stateDirectory), database.name)
   await noLinks.makeFolder(cwd)
   for (const name of ['roles', 'settings'] as const) await writeFile(join(cwd, name), real[name])
 
   // Debian and Red Hat keep the server out of the PATH. The dump needs the PATH's pg_restore, which may be newer than the server.
-  const { PATH = '' } = inheritedEnvironment()
   const ofServer = `/usr/lib/postgresql/${real.major}/bin:/usr/pgsql-${real.major}/bin:${PATH}`
   const start = (argv: readonly string[], path: string, ...write: string[]) =>
     launcher.start({
-      ...{ argv, cwd, version, source: 'check', env: { PATH: path, PGHOST: loopback, PGUSER: 'instar_rehearsal' } },
-      reach: { write: [cwd, ...write], namespaces, isRehearsal: true, isUnprivileged: true }
+      ...{ argv, cwd, version, source: 'check', env: { ...env, PATH: path } },
+      reach: { ...reach, write: [cwd, ...write] }
     })
   const run = async (argv: readonly string[], path = PATH): Promise<void> =>
     assertSucceeded(await untilExit(await start(argv, path, dirname(dump)), signal))

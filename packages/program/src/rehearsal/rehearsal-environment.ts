@@ -99,7 +99,7 @@ function isolateCommand({ reach, env, source, ...command }: Command): Command {
     ...command,
     reach: { ...reach, container, isRehearsal: true },
     env: { ...env, INSTAR_REHEARSAL: '1' },
-    source: source === 'check' ? source : 'rehearsal',
+    source: source === 'check' || source === 'exec' ? source : 'rehearsal',
     // After a crash of the peer, the copy is not worth saving.
     stopMs: undefined
   }

@@ -1,0 +1,121 @@
+// Builds the statements that count the tables of a server, and parses their output. The release controls that server, so the output is
+// untrusted. No statement selects a stored value.
+
+import type { TableInventory } from './inventory.js'
+import { columnKinds, type Dialect } from './sql-dialects.js'
+
+/** A table as the catalog of its database describes it. */
+export interface CatalogTable {
+  readonly schema: string
+  readonly name: string
+  readonly columns: Column[]
+  readonly parents: string[]
+}
+
+interface Column {
+  readonly name: string
+  readonly kind: (typeof columnKinds)[number]
+}
+
+/** A wider table takes several statements, because a server needs memory for each aggregate and subquery. */
+const columnsPerStatement = 100
+
+/** Valid lines are much shorter. */
+const lineLengthMax = 4096
+
+/** Parses the output of `Dialect.databases`. Returns undefined if it is malformed. */
+export function parseDatabaseNames(output: string): string[] | undefined {
+  return parseLines(output, isIdentifier)?.flat()
+}
+
+/** Parses the output of `Dialect.catalog`. Returns undefined if it is malformed. */
+export function parseCatalog(output: string): CatalogTable[] | undefined {
+  const lines = parseLines(output, isIdentifier)
+  if (lines === undefined) return undefined
+  const tables = new Map<string, CatalogTable>()
+  for (const [type, schema = '', name = ''] of lines)
+    if (type === 'table') tables.set(`${schema}\0${name}`, { schema, name, columns: [], parents: [] })
+  for (const [type, schema, name, first = '', second = ''] of lines) {
+    // MariaDB also lists the columns of views.
+    const table = tables.get(`${schema}\0${name}`)
+    const kind = columnKinds.find(each => each === second)
+    if (type === 'column' && kind !== undefined) table?.columns.push({ name: first, kind })
+    else if (type === 'parent') table?.parents.push(qualify(first, second))
+    else if (type !== 'table') return undefined
+  }
+  return [...tables.values()]
+}
+
+/** Returns the statements that count these tables. Each prints the number of rows, and then two numbers for each of its columns. */
+export function buildCounts(dialect: Dialect, tables: readonly CatalogTable[]): string[] {
+  return tables.flatMap(({ schema, name, columns }) => {
+    const table = dialect.quoteTable(schema, name)
+    return splitColumns(columns).map(group => {
+      const numbers = ['count(*)', ...group.flatMap(column => buildColumnCount(dialect, table, column))]
+      return `select ${dialect.toJsonArray(numbers.join(', '))} from ${table};`
+    })
+  })
+}
+
+/** Parses the output of `buildCounts`. Returns undefined if it is malformed or incomplete. */
+export function parseCounts(output: string, tables: readonly CatalogTable[]): TableInventory[] | undefined {
+  const lines = parseLines(output, isCount)?.values()
+  const counted: TableInventory[] = []
+  for (const table of tables) {
+    const columns = []
+    let rows = 0
+    for (const group of splitColumns(table.columns)) {
+      const [total, ...cells] = lines?.next().value ?? []
+      if (total === undefined || cells.length !== 2 * group.length) return undefined
+      rows = total
+      columns.push(...group.map(({ name }, i) => ({ name, filled: cells[2 * i] ?? 0, varies: cells[2 * i + 1] === 1 })))
+    }
+    counted.push({ name: qualify(table.schema, table.name), rows, parents: [...new Set(table.parents)], columns })
+  }
+  return lines?.next().done === true ? counted : undefined
+}
+
+/** Returns two expressions: the number of filled cells, and 1 if two of them differ. */
+function buildColumnCount(dialect: Dialect, table: string, { name, kind }: Column): string[] {
+  const cell = dialect.quote(name)
+  const number = kind === 'boolean' ? `cast(${cell} as integer)` : cell
+  const [filled, varies] =
+    kind === 'ordered' || kind === 'boolean'
+      ? [`count(${cell})`, `min(${number}) <> max(${number})`]
+      : dialect.countCells(cell, kind === 'text', table)
+  return [filled, `case when ${varies} then 1 else 0 end`]
+}
+
+/** A table without columns still has rows, so it gets one empty group. */
+function splitColumns(columns: readonly Column[]): Column[][] {
+  const length = Math.max(1, Math.ceil(columns.length / columnsPerStatement))
+  return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
+}
+
+function qualify(schema: string, name: string): string {
+  return schema === '' ? name : `${schema}.${name}`
+}
+
+function isIdentifier(value: unknown): value is string {
+  return typeof value === 'string' && /^\P{Surrogate}{0,64}$/u.test(value) && !value.includes('\0')
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
+}
+
+/** Parses one JSON array from each line. */
+function parseLines<T>(output: string, isItem: (value: unknown) => value is T): T[][] | undefined {
+  const lines: T[][] = []
+  try {
+    for (const [line] of output.matchAll(/[^\n]+/g)) {
+      const items: unknown = line.length <= lineLengthMax && JSON.parse(line)
+      if (!Array.isArray(items) || items.length === 0 || !items.every(isItem)) return undefined
+      lines.push(items)
+    }
+    return lines
+  } catch {
+    // The error would quote the output (R23).
+    return undefined
+  }
+}

@@ -1,0 +1,98 @@
+// The SQL in which PostgreSQL and MariaDB differ for a count. Each statement prints one JSON value for each row.
+
+/**
+ * How the cells of a column are compared. An `ordered` type has a cheap minimum and maximum, and a `text` can be empty. Any `other` type
+ * may even lack equality.
+ */
+export const columnKinds = ['ordered', 'boolean', 'text', 'other'] as const
+
+/** The statements and expressions of one database system. */
+export interface Dialect {
+  /** Begins each session, and prints nothing. */
+  readonly settings: string
+  /** Prints `[name]` for each database. */
+  readonly databases: string
+  /** Prints the tables, columns and foreign keys of the session's database; see `parseCatalog`. The default schema is empty. */
+  readonly catalog: string
+  /** Prints how many bytes an overlay may copy for the count. Absent if the start of the server has already copied them. */
+  readonly copiedBytes?: string
+  readonly quote: (name: string) => string
+  readonly quoteTable: (schema: string, name: string) => string
+  /** Returns two aggregates for a column without a cheap order: the number of filled cells, and whether two of them differ. */
+  readonly countCells: (cell: string, isText: boolean, table: string) => [filled: string, varies: string]
+  readonly toJsonArray: (numbers: string) => string
+}
+
+const inDoubleQuotes = (name: string): string => `"${name.replaceAll('"', '""')}"`
+const inBackticks = (name: string): string => `\`${name.replaceAll('`', '``')}\``
+
+/**
+ * A partition or a child table counts as a part of its parent, so a release may partition a table anew. That includes the chunks of
+ * TimescaleDB.
+ */
+export const postgresql: Dialect = {
+  // Without `row_security`, a policy causes an error instead of hiding rows. The connection check ends the statement of a killed client.
+  // An older server lacks some of these settings.
+  settings: String.raw`set names 'utf8'; set search_path = pg_catalog;
+    select count(set_config(name, value, false)) from pg_settings join (values
+      ('default_transaction_read_only', 'on'), ('row_security', 'off'), ('client_connection_check_interval', '200'),
+      ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('jit', 'off'),
+      ('max_parallel_workers_per_gather', '0')) as wanted (name, value) using (name) \gset`,
+  databases:
+    'select json_build_array(datname) from pg_database where datallowconn and not datistemplate order by datname;',
+  catalog: `with tables as (
+      select c.oid as id, case nspname when 'public' then '' else nspname end as space, relname
+      from pg_class c join pg_namespace n on n.oid = relnamespace
+      where relkind in ('r', 'p') and nspname !~ '^(pg_|_timescaledb_|information_schema$)'
+        and not exists (select from pg_inherits where inhrelid = c.oid)
+        and not exists (select from pg_depend where classid = 'pg_class'::regclass and objid = c.oid and deptype = 'e'))
+    select json_build_array('table', space, relname) from tables
+    union all select json_build_array('column', space, relname, attname, case
+        when atttypid = any ('{int2,int4,int8,float4,float8,numeric,date,timestamp,timestamptz}'::regtype[]) then 'ordered'
+        when atttypid = 'bool'::regtype then 'boolean' when typcategory = 'S' then 'text' else 'other' end)
+      from tables join pg_attribute on attrelid = id join pg_type t on t.oid = atttypid where attnum > 0 and not attisdropped
+    union all select json_build_array('parent', child.space, child.relname, parent.space, parent.relname)
+      from pg_constraint join tables child on child.id = conrelid join tables parent on parent.id = confrelid;`,
+  // PostgreSQL opens a file for writing even if it only reads it.
+  copiedBytes: 'select pg_database_size(current_database());',
+  quote: inDoubleQuotes,
+  quoteTable: (schema, name) => `${inDoubleQuotes(schema || 'public')}.${inDoubleQuotes(name)}`,
+  countCells(cell, isText, table) {
+    const text = `${cell}::text collate "C"`
+    // `is not null` would test each field of a composite value.
+    const isFilled = isText ? `${text} <> ''` : `${cell} is distinct from null`
+    const filled = `count(*) filter (where ${isFilled})`
+    // The search ends at the first difference, so it reads only a few large values.
+    const first = `select ${text} from ${table} where ${isFilled} limit 1`
+    return [filled, `${filled} > 1 and exists (select from ${table} where ${isFilled} and ${text} <> (${first}))`]
+  },
+  toJsonArray: numbers => `to_json(array[${numbers}])`
+}
+
+/** MySQL has the same dialect. Tables whose engine stores no rows in the server's files are left out. */
+export const mariadb: Dialect = {
+  // Only MariaDB runs the comment.
+  settings: `set sql_mode = '', autocommit = 1, sql_big_selects = 1 /*M! , max_statement_time = 0 */;
+    set session transaction read only;`,
+  databases: `select json_array(schema_name) from information_schema.schemata
+    where schema_name not in ('mysql', 'sys', 'information_schema', 'performance_schema') and schema_name not like '#mysql50#%'
+    order by schema_name;`,
+  catalog: `select json_array('table', '', table_name) from information_schema.tables
+      where table_schema = database() and table_type in ('BASE TABLE', 'SYSTEM VERSIONED')
+        and upper(coalesce(engine, '')) not in ('MEMORY', 'BLACKHOLE', 'MRG_MYISAM', 'FEDERATED', 'CONNECT', 'SPIDER', 'SPHINX', 'S3');
+    select json_array('column', '', table_name, column_name, case
+        when data_type in ('tinyint', 'smallint', 'mediumint', 'int', 'bigint', 'decimal', 'float', 'double', 'date', 'datetime', 'timestamp')
+          then 'ordered'
+        when character_set_name is not null then 'text' else 'other' end)
+      from information_schema.columns where table_schema = database();
+    select json_array('parent', '', table_name, '', referenced_table_name) from information_schema.referential_constraints
+      where constraint_schema = database() and unique_constraint_schema = database();`,
+  quote: inBackticks,
+  quoteTable: (_, name) => inBackticks(name),
+  // A scan reads large values in any case, and a second scan costs more than their checksums. An empty text has the checksum 0.
+  countCells: (cell, isText) =>
+    isText
+      ? [`count(length(${cell}) > 0 or null)`, `variance(nullif(crc32(${cell}), 0)) > 0`]
+      : [`count(${cell})`, `variance(crc32(cast(${cell} as binary))) > 0`],
+  toJsonArray: numbers => `json_array(${numbers})`
+}

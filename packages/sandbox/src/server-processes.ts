@@ -1,0 +1,58 @@
+// Finds the servers among the processes of a command, by their names.
+
+import { readlink } from 'node:fs/promises'
+import { findOpenInodes, findProcess, listenersOf, readProc } from './process-table.js'
+
+/** A process with the addresses at which it listens. Its paths and its user are those inside its sandbox. */
+export interface ServerProcess {
+  readonly pid: number
+  readonly name: string
+  /** Undefined if Linux hides it. */
+  readonly executable: string | undefined
+  readonly uid: number | undefined
+  readonly ports: readonly number[]
+  /** The paths of its Unix sockets. */
+  readonly sockets: readonly string[]
+}
+
+/** Describes the processes that have one of these names, also if they do not listen yet. The workers of a server are left out. */
+export async function findServerProcesses(pids: readonly number[], names: readonly string[]): Promise<ServerProcess[]> {
+  const found: ServerProcess[] = []
+  for (const pid of pids) {
+    const name = readProc(`${pid}/comm`).trimEnd()
+    if (!names.includes(name)) continue
+    const executable = await readlink(`/proc/${pid}/exe`).catch(() => undefined)
+    found.push({ pid, name, executable, uid: findInnerUid(pid), ...(await listAddresses(pid)) })
+  }
+  const listening = found.filter(hasAddress).map(each => each.pid)
+  return found.filter(({ pid }) => {
+    const parent = findProcess(pid)?.parent
+    return parent !== undefined && !listening.includes(parent)
+  })
+}
+
+/** Whether a server listens on a port or a socket. */
+export function hasAddress({ ports, sockets }: ServerProcess): boolean {
+  return ports.length + sockets.length > 0
+}
+
+/** If Linux hides the files of the process, the result has all addresses of its network. */
+async function listAddresses(pid: number): Promise<Pick<ServerProcess, 'ports' | 'sockets'>> {
+  const open = await findOpenInodes([pid])
+  const isOwn = (inode: number): boolean => open?.has(inode) !== false
+  // The flag 00010000 marks a socket that listens.
+  const sockets = readProc(`${pid}/net/unix`, 'utf8').matchAll(/ 00010000 \w+ \w+ +(\d+) (\/.*)/g)
+  return {
+    ports: [...new Set(listenersOf(pid).flatMap(({ inode, port }) => (isOwn(inode) ? port : [])))],
+    sockets: [...sockets].flatMap(([, inode, path = '']) => (isOwn(Number(inode)) ? path : []))
+  }
+}
+
+function findInnerUid(pid: number): number | undefined {
+  const uid = Number(/^Uid:\t(\d+)/m.exec(readProc(`${pid}/status`))?.[1])
+  for (const line of readProc(`${pid}/uid_map`).split('\n')) {
+    const [inner = 0, outer = 0, count = 0] = line.trim().split(/ +/).map(Number)
+    if (uid >= outer && uid < outer + count) return inner + uid - outer
+  }
+  return undefined
+}
