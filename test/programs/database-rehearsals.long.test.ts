@@ -54,7 +54,7 @@ test(
     assert (current_schema, current_setting('shop.name'), current_setting('shop.size')) = ('a b', 'it''s \\ ü', '7');
     assert current_setting('is_superuser') = 'off';
     raise log 'a live credential';
-  end $$; select pg_sleep(3); delete from refused; update notes set text = text || '+'`)
+  end $$; select pg_sleep(3); update refused set name = 'none'; update notes set text = text || '+'`)
     await reaches('trial')
     const rehearsed = await rehearsalOf(peer)
     const { lastPauseMs } = (await peer.status()).versions.find(each => each.version === 2)!

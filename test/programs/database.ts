@@ -97,6 +97,7 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
   asAdministrator('drop function locked')
   await peer.until('tries version 2', ({ running }) => running.version === 2)
   expect(await http(peer, '/')).toBe('first\non trial')
+  expect((await peer.status()).count).toMatchObject({ counted: { tables: 1, rows: 1 }, gaps: [], losses: [] })
   expect(await readFile(author.path('peer-1/log'), 'utf8')).toMatch(/"rehearsal".*([0-9a-f]{24})@127\S+ \1/)
 }
 

@@ -43,6 +43,7 @@ test('PostgreSQL goes from 16 to 17 by pg_upgrade, and each release holds only i
 
   await author.succeed(`release 17.10 --migrations migrations --had none --needs pause=10m --timeout 5m ${quickly}`)
   expect([await sql('show server_version'), await sql(digest)]).toEqual(['17.10', before])
+  expect((await peer.status()).count).toMatchObject({ counted: { tables: 1, rows: 50_000 }, gaps: [] })
   expect(await sql("insert into notes (body) values ('new') returning id")).toBe('50001')
 
   await author.succeed(`revert --on snapshot --no-wait ${quickly}`)

@@ -35,7 +35,7 @@ export interface ColumnInventory {
 
 /** A part of the data that could not be counted. The comparison leaves it out on both sides. */
 export interface Gap {
-  /** The name of a database or a service, or the path of a folder. It also covers all names below `<name>/`. The empty name covers all. */
+  /** A database, `<database>/<table>`, a service, or the path of a folder. It also covers all names below `<name>/`. The empty name covers all. */
   readonly name: string
   /** A clause that follows "because". It quotes no output of a command (R23). */
   readonly cause: string

@@ -12,10 +12,16 @@ import type { Environment } from '../launch/environment.js'
 import { untilExit } from '../launch/job.js'
 import type { ProgramProcesses, ReadyProcess } from '../processes/program-processes.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import type { DatabaseInventory, Gap, Inventory } from './inventory.js'
+import { isTransient, type DatabaseInventory, type Gap, type Inventory } from './inventory.js'
 import { buildMariadbClient, buildPostgresqlClient, clientExits, psqlOptions } from './server-clients.js'
-import { buildCounts, parseCatalog, parseCounts, parseDatabaseNames } from './server-tables.js'
+import { buildCounts, parseCatalog, parseCounts, parseDatabaseNames, toTableName } from './server-tables.js'
 import { mariadb, postgresql, type Dialect } from './sql-dialects.js'
+
+/** The part of an inventory that the servers have. */
+export interface ServerInventory extends Pick<Inventory, 'databases' | 'gaps'> {
+  /** The processes that had crashed. Only the other count shows whether they were servers; see `listCrashGaps`. */
+  readonly crashed?: readonly string[]
+}
 
 /** The way to one server. */
 export interface ServerAccess {
@@ -36,6 +42,8 @@ const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
 /** This is enough for about 100,000 columns. */
 const outputBytesMax = 8 * 1024 * 1024
 const databasesMax = 100
+/** With more of them, the whole database becomes one gap. */
+const unreadableTablesMax = 20
 const pollMs = 250
 
 /** The causes of gaps. None quotes the output of a client. */
@@ -43,12 +51,13 @@ const causes = {
   noClient: 'the database server has no client beside it',
   noLogin: 'the database server accepts no login from its environment variables',
   starting: 'the database server was still starting',
-  failed: 'the database client has failed, for example because its user may not read all rows',
+  failed: 'the database client has failed',
+  unreadable: 'the database user may not read all its rows',
   malformed: 'the database client has printed an invalid response',
   tooLarge: 'the database server has too many databases or columns',
   several: 'the service runs several database servers',
   noRoom: 'the disk has no room for a copy of the tables',
-  ended: 'the process has ended',
+  crashed: 'the database server has crashed',
   late: 'the count ran out of time',
   notStarted: 'the database client could not be started'
 } as const
@@ -66,29 +75,46 @@ class NotCounted extends Error {
 export async function takeServerInventory(
   { environment, started }: ProgramRunner,
   signal: AbortSignal
-): Promise<Pick<Inventory, 'databases' | 'gaps'>> {
+): Promise<ServerInventory> {
   const all: Counted[] = []
   for (const { name, startClient } of environment.databaseCopies) {
     const start = () => startClient(['psql', ...psqlOptions])
-    all.push(await countDatabase({ dialect: postgresql, start, signal, bytesLeft: outputBytesMax }, name))
+    all.push(...(await countDatabase({ dialect: postgresql, start, signal, bytesLeft: outputBytesMax }, name)))
   }
   if (started !== undefined)
     for (const run of started.processes.runs) all.push(...(await countProcess(started.processes, run, signal)))
-  return { databases: all.filter(each => 'tables' in each), gaps: all.filter(each => 'cause' in each) }
+  return {
+    databases: all.filter(each => 'tables' in each),
+    gaps: all.filter(each => 'cause' in each),
+    crashed: started?.processes.runs.flatMap(({ over, spec }) => (over.aborted ? spec.name : [])) ?? []
+  }
 }
 
-/** Counts one database of a server, and gives the result this name. Never rejects. */
-export async function countDatabase(access: ServerAccess, name: string, database?: string): Promise<Counted> {
+/** Returns a gap for each database of `other` whose server had crashed at this count. The crash of another process must hide no loss. */
+export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): Gap[] {
+  return other.databases
+    .filter(({ name }) => crashed.some(process => name.startsWith(`${process}/`)))
+    .map(({ name }) => ({ name, cause: causes.crashed }))
+}
+
+/** Counts one database of a server, and gives the result this name. An unreadable table gets a gap of its own. Never rejects. */
+export async function countDatabase(access: ServerAccess, name: string, database?: string): Promise<Counted[]> {
   const { dialect, measureRoomBytes, signal } = access
-  const count = async (): Promise<Counted> => {
-    const tables = assertParsed(parseCatalog(await query(access, dialect.catalog, database)))
-    if (tables.length === 0) return { name, tables: [] }
+  const count = async (): Promise<Counted[]> => {
+    const catalog = assertParsed(parseCatalog(await query(access, dialect.catalog, database)))
+    const wanted = catalog.filter(each => !isTransient(toTableName(each)))
+    const tables = wanted.filter(each => each.isUnreadable !== true)
+    const gaps = wanted
+      .filter(each => each.isUnreadable)
+      .map(each => ({ name: `${name}/${toTableName(each)}`, cause: causes.unreadable }))
+    if (gaps.length > unreadableTablesMax) throw new NotCounted('unreadable')
+    if (tables.length === 0) return [{ name, tables: [] }, ...gaps]
     // A full disk would end the whole rehearsal.
     if (measureRoomBytes !== undefined && dialect.copiedBytes !== undefined)
       if (Number(await query(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
         throw new NotCounted('noRoom')
     const output = await query(access, buildCounts(dialect, tables).join('\n'), database)
-    return { name, tables: assertParsed(parseCounts(output, tables)) }
+    return [{ name, tables: assertParsed(parseCounts(output, tables)) }, ...gaps]
   }
   try {
     // The program may have dropped a table between the two queries.
@@ -97,18 +123,14 @@ export async function countDatabase(access: ServerAccess, name: string, database
       return count()
     })
   } catch (thrown) {
-    return toGap(name, thrown, signal)
+    return [toGap(name, thrown, signal)]
   }
 }
 
 /** Counts the server that a process runs, if there is one. A ready process may still be creating or recovering its databases. */
 async function countProcess(processes: ProgramProcesses, run: ReadyProcess, signal: AbortSignal): Promise<Counted[]> {
   const { name, readyMs } = run.spec
-  const find = async (): Promise<ServerProcess[]> => {
-    const servers = await run.command.findServers(serverNames)
-    if (run.over.aborted) throw new NotCounted('ended')
-    return servers
-  }
+  const find = async () => (run.over.aborted ? [] : run.command.findServers(serverNames))
   try {
     if ((await find()).length === 0) return []
     for (const begunMs = performance.now(); performance.now() - begunMs < readyMs;) {
@@ -119,6 +141,7 @@ async function countProcess(processes: ProgramProcesses, run: ReadyProcess, sign
         // Images create their first databases through a temporary server.
         if (counted !== undefined && (await find()).some(each => each.pid === server.pid)) return counted
       }
+      if (run.over.aborted) throw new NotCounted('crashed')
       await delay(pollMs, undefined, { signal })
     }
     throw new NotCounted('starting')
@@ -134,7 +157,7 @@ async function countServer(name: string, accesses: readonly ServerAccess[]): Pro
       const databases = assertParsed(parseDatabaseNames(await query(access, access.dialect.databases)))
       if (databases.length > databasesMax) throw new NotCounted('tooLarge')
       const counted: Counted[] = []
-      for (const each of databases) counted.push(await countDatabase(access, `${name}/${each}`, each))
+      for (const each of databases) counted.push(...(await countDatabase(access, `${name}/${each}`, each)))
       return counted
     } catch (thrown) {
       if (hasReason(thrown, 'starting')) return undefined

@@ -8,6 +8,8 @@ import { columnKinds, type Dialect } from './sql-dialects.js'
 export interface CatalogTable {
   readonly schema: string
   readonly name: string
+  /** Whether the client's user lacks the right to read some or all rows. */
+  readonly isUnreadable?: boolean
   readonly columns: Column[]
   readonly parents: string[]
 }
@@ -34,14 +36,15 @@ export function parseCatalog(output: string): CatalogTable[] | undefined {
   if (lines === undefined) return undefined
   const tables = new Map<string, CatalogTable>()
   for (const [type, schema = '', name = ''] of lines)
-    if (type === 'table') tables.set(`${schema}\0${name}`, { schema, name, columns: [], parents: [] })
+    if (type === 'table' || type === 'unreadable')
+      tables.set(`${schema}\0${name}`, { schema, name, isUnreadable: type !== 'table', columns: [], parents: [] })
   for (const [type, schema, name, first = '', second = ''] of lines) {
     // MariaDB also lists the columns of views.
     const table = tables.get(`${schema}\0${name}`)
     const kind = columnKinds.find(each => each === second)
     if (type === 'column' && kind !== undefined) table?.columns.push({ name: first, kind })
-    else if (type === 'parent') table?.parents.push(qualify(first, second))
-    else if (type !== 'table') return undefined
+    else if (type === 'parent') table?.parents.push(toTableName({ schema: first, name: second }))
+    else if (type !== 'table' && type !== 'unreadable') return undefined
   }
   return [...tables.values()]
 }
@@ -70,7 +73,7 @@ export function parseCounts(output: string, tables: readonly CatalogTable[]): Ta
       rows = total
       columns.push(...group.map(({ name }, i) => ({ name, filled: cells[2 * i] ?? 0, varies: cells[2 * i + 1] === 1 })))
     }
-    counted.push({ name: qualify(table.schema, table.name), rows, parents: [...new Set(table.parents)], columns })
+    counted.push({ name: toTableName(table), rows, parents: [...new Set(table.parents)], columns })
   }
   return lines?.next().done === true ? counted : undefined
 }
@@ -92,7 +95,8 @@ function splitColumns(columns: readonly Column[]): Column[][] {
   return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
 }
 
-function qualify(schema: string, name: string): string {
+/** Returns the name of a table in an inventory. */
+export function toTableName({ schema, name }: Pick<CatalogTable, 'schema' | 'name'>): string {
   return schema === '' ? name : `${schema}.${name}`
 }
 

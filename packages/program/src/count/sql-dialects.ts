@@ -41,12 +41,13 @@ export const postgresql: Dialect = {
   databases:
     'select json_build_array(datname) from pg_database where datallowconn and not datistemplate order by datname;',
   catalog: `with tables as (
-      select c.oid as id, case nspname when 'public' then '' else nspname end as space, relname
+      select c.oid as id, case nspname when 'public' then '' else nspname end as space, relname,
+        has_schema_privilege(n.oid, 'usage') and has_table_privilege(c.oid, 'select') and not row_security_active(c.oid) as is_readable
       from pg_class c join pg_namespace n on n.oid = relnamespace
       where relkind in ('r', 'p') and nspname !~ '^(pg_|_timescaledb_|information_schema$)'
         and not exists (select from pg_inherits where inhrelid = c.oid)
         and not exists (select from pg_depend where classid = 'pg_class'::regclass and objid = c.oid and deptype = 'e'))
-    select json_build_array('table', space, relname) from tables
+    select json_build_array(case when is_readable then 'table' else 'unreadable' end, space, relname) from tables
     union all select json_build_array('column', space, relname, attname, case
         when atttypid = any ('{int2,int4,int8,float4,float8,numeric,date,timestamp,timestamptz}'::regtype[]) then 'ordered'
         when atttypid = 'bool'::regtype then 'boolean' when typcategory = 'S' then 'text' else 'other' end)

@@ -7,19 +7,21 @@ import { canLoseData, findAbandonedDatabases, listCountedParts, type CountedUpgr
 import { takeFileInventory } from '../count/file-inventory.js'
 import { compareInventories } from '../count/find-losses.js'
 import type { Inventory } from '../count/inventory.js'
+import { listCrashGaps, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { isMigrating } from '../supervisor/queries.js'
 import { jobOf, whyUnsettled } from '../switch/switch-steps.js'
 import type { OnCopy } from './rehearsal-copy.js'
 
 /** The half of an inventory that needs the running release. */
-export type Observed = Pick<Inventory, 'databases' | 'gaps'>
+export type Observed = ServerInventory
 
 /** How long a release gets to pass its `settled` check. The old one has just passed it on the real data. */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
 /** Without a health check, a first start lasts for the whole start timeout. A good release should not wait that long. */
 const firstStartMs = 2000
+const serversMsMax = 60_000
 const abandonedMax = 100
 
 /** Whether the rehearsal counts, and its copy has data that a release could lose. */
@@ -54,8 +56,13 @@ export async function observeNext(init: OnCopy, runner: ProgramRunner): Promise<
   return { databases: [], gaps: [{ name: '', cause }] }
 }
 
-function countAtServers(_init: OnCopy, _runner: ProgramRunner): Promise<Observed> {
-  return Promise.resolve({ databases: [], gaps: [] })
+async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promise<Observed> {
+  const late = new AbortController()
+  const timer = setTimeout(() => late.abort(), serversMsMax)
+  const observed = await takeServerInventory(runner, AbortSignal.any([signal, late.signal]))
+  clearTimeout(timer)
+  signal.throwIfAborted()
+  return observed
 }
 
 /**
@@ -67,7 +74,10 @@ export async function beginCount(init: OnCopy, order: CountOrder, old: Observed 
   const before = await takeInventory(init, 'before', old)
   return async (next: Observed): Promise<DataCount> => {
     const cause = 'the running release has not run on the copy'
-    const unmatched = old === undefined ? next.databases.map(({ name }) => ({ name, cause })) : []
+    const unmatched =
+      old === undefined
+        ? next.databases.map(({ name }) => ({ name, cause }))
+        : [...listCrashGaps(old, next), ...listCrashGaps(next, old)]
     const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...unmatched] })
     return compareInventories(before, after, order)
   }

@@ -37,7 +37,7 @@ it(
     expect(await count({})).toEqual(tables)
     sql(`alter user root@localhost identified by 'random'`)
     writeFileSync(join(root, 'secret'), 'random\n')
-    expect(await count({ MARIADB_ROOT_PASSWORD: 'wrong' })).toContain('accepts no login')
+    expect(await count({ MARIADB_ROOT_PASSWORD: 'wrong' })).toEqual([expect.stringContaining('accepts no login')])
     expect(await count({ MARIADB_ROOT_PASSWORD_FILE: '/secret' })).toEqual(tables)
     expect(await count({ FILE__MYSQL_ROOT_PASSWORD: '/secret' })).toEqual(tables)
     expect(await count({ MYSQL_USER: 'app', MYSQL_PASSWORD: 'a $b' })).toEqual(tables)

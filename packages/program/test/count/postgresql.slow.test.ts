@@ -16,7 +16,7 @@ const schema = String.raw`create extension citext; create type pair as (a int, b
   insert into "o""d\d".":é;" values (1, '{}', '1,1', (1, null), 'a', '{}'), (1, '[]', '1,1', (2, null), 'b', null);
   create table events (day int) partition by list (day); create table first partition of events for values in (1);
   create table rest partition of events default; insert into events values (1), (2);
-  create table bare (); insert into bare default values;
+  create table sessions (); create table bare (); insert into bare default values;
   create view seen as table users; create materialized view kept as table users;
   create table shipped (id int); alter extension citext add table shipped`
 
@@ -39,7 +39,9 @@ it(
     const secret = join(temporary(tmpdir()), 'secret')
     writeFileSync(secret, `${passwordPart}@1\n`)
     expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD_FILE: secret })).toEqual(tables)
-    expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD: 'wrong' })).toContain('accepts no login')
+    expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD: 'wrong' })).toEqual([
+      expect.stringContaining('accepts no login')
+    ])
 
     // Rows that a new policy hides are no loss.
     server.sql(
@@ -48,7 +50,10 @@ it(
       'postgres'
     )
     const bitnami = { POSTGRESQL_USERNAME: 'app', POSTGRESQL_PASSWORD: `${passwordPart}@1` }
-    expect(await count(bitnami)).toContain('may not read all rows')
+    expect(await count(bitnami)).toEqual([
+      'db/users: the database user may not read all its rows',
+      ...tables.slice(0, -1)
+    ])
     expect(await count({ ...bitnami, POSTGRESQL_POSTGRES_PASSWORD: 'a $b' })).toEqual(tables)
   }
 )

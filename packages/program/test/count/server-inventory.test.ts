@@ -1,6 +1,6 @@
 import { PassThrough, Readable } from 'node:stream'
 import { expect, it } from 'vitest'
-import { countDatabase, type ServerAccess } from '../../src/count/server-inventory.js'
+import { countDatabase, listCrashGaps, type ServerAccess } from '../../src/count/server-inventory.js'
 import { postgresql } from '../../src/count/sql-dialects.js'
 
 const catalog = '["column","","notes","text","text"]\n["table","","notes"]\n["parent","","notes","auth","users"]\n'
@@ -28,7 +28,7 @@ function count(responses: ReadonlyArray<string | number | Readable>, more: Parti
 }
 
 it('counts again after a failed statement, because the program may have dropped a table', async () => {
-  expect(await count([`${catalog}["table","","dropped"]`, 3, catalog, '[3,2,1]'])).toEqual(notes)
+  expect(await count([`${catalog}["table","","dropped"]`, 3, catalog, '[3,2,1]'])).toEqual([notes])
 })
 
 it.each([
@@ -50,14 +50,21 @@ it.each([
 it('ends at its signal, although a process keeps the output open', async () => {
   const late = new AbortController()
   const silent = new Readable({ read: () => late.abort() })
-  expect(await count([silent], { signal: late.signal })).toEqual({ name: 'db', cause: 'the count ran out of time' })
+  expect(await count([silent], { signal: late.signal })).toEqual([{ name: 'db', cause: 'the count ran out of time' }])
 })
 
 it('reads the tables of PostgreSQL on an overlay only if their copy fits', async () => {
   const onOverlay = { measureRoomBytes: async () => 500 }
-  expect(await count([catalog, '500\n', '[3,2,1]'], onOverlay)).toEqual(notes)
+  expect(await count([catalog, '500\n', '[3,2,1]'], onOverlay)).toEqual([notes])
   expect(await count([catalog, '501\n'], onOverlay)).toHaveProperty(
-    'cause',
+    '0.cause',
     'the disk has no room for a copy of the tables'
   )
+})
+
+it('a crash is a gap only for a process that had databases at the other count', () => {
+  const other = { databases: ['db/shop', 'db2/shop'].map(name => ({ name, tables: [] })), gaps: [] }
+  expect(listCrashGaps({ databases: [], gaps: [], crashed: ['db', 'worker'] }, other)).toEqual([
+    { name: 'db/shop', cause: 'the database server has crashed' }
+  ])
 })
