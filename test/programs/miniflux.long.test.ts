@@ -65,6 +65,9 @@ test(
       expect(new Set(stored.map(each => each.title))).toEqual(new Set(['All', ...titles]))
     }
     for (const server of servers) await expectReplayed(() => statusOf(server), 3, 20)
+    const { count } = await statusOf(one)
+    expect(count).toMatchObject({ version: 3, gaps: [], losses: [] })
+    expect(count?.counted.tables).toBeGreaterThan(5)
     for (const state of await states()) expect(state).toMatch(/^2\.[3-9].*, 2 unread articles/)
 
     // After the commit, a frozen Miniflux restarts alone. Its check gives up by itself, with an exit code.
@@ -89,7 +92,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
   echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
   echo "CREATE DATABASE $POSTGRES_USER" | postgres --single postgres
 fi
-exec postgres -c listen_addresses='*'`
+exec "$@" -c listen_addresses='*'`
 
 async function writeImages(folder: string): Promise<void> {
   const layer = (name: string) => readFile(join(root, `.cache/software/${name}.tar`))
@@ -102,7 +105,7 @@ async function writeImages(folder: string): Promise<void> {
   await writeImage(join(folder, 'postgresql'), {
     layers: [await layer('postgresql-trixie'), own],
     config: {
-      ...{ Cmd: ['/start'], User: 'postgres', StopSignal: 'SIGINT', Volumes: { [data]: {} } },
+      ...{ Entrypoint: ['/start'], User: 'postgres', StopSignal: 'SIGINT', Volumes: { [data]: {} } },
       Env: ['PATH=/usr/lib/postgresql/17/bin:/usr/bin', `PGDATA=${data}`]
     }
   })

@@ -33,7 +33,7 @@ test(
       },
       'usr/lib/postgresql/16': { type: 'symlink', linkname: '/instar/release' },
       start:
-        '#!/bin/sh -e\nPATH=/usr/lib/postgresql/$1/bin:$PATH\n[ -e $PGDATA/base ] || initdb\nexec postgres -h "*" -k /tmp'
+        '#!/bin/sh -e\nPATH=/usr/lib/postgresql/$1/bin:$PATH\n[ -e $PGDATA/base ] || initdb\nshift\nexec "$@" -h "*" -k /tmp'
     }
     await writeImage(author.path('postgres-16-and-17.tar'), {
       layers: [
@@ -46,7 +46,7 @@ test(
     const write = (text: string, major: number) =>
       writeFileSync(
         author.path('compose.yaml'),
-        text.replace('postgres:17', `./postgres-16-and-17.tar\n    command: /start ${major}`)
+        text.replace('postgres:17', `./postgres-16-and-17.tar\n    entrypoint: /start ${major}`)
       )
     const plain = compose.replace(/ +depends_on:.*\n(?=volumes:)/s, '')
     const query = (sql: string) =>
@@ -66,6 +66,7 @@ test(
     write(compose, 17)
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
     await runs(peer, 3)
+    expect((await peer.status()).count).toMatchObject({ counted: { tables: 1, rows: 1 }, gaps: [] })
     await author.succeed('restart')
     await expect.poll(() => query(look), patience).toMatch(/^kept\n17/)
     await peer.control.rollBack(3)
