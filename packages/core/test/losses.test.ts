@@ -54,7 +54,7 @@ describe('a loss (R28)', () => {
   it('stops the release through a restart, a halt and a resume, until the operator approves it', () => {
     const { peer, settle, approve } = release()
     expect(settle()).toBe(1)
-    peer.trust({ fact: 'halt', version: 2, reason: 'look' })
+    peer.trust({ fact: 'halt', version: 2, reason: 'look', unload: false })
     settle()
     peer.trust(resume)
     peer.kill()

@@ -111,7 +111,7 @@ function describeAmount(amount: number, unit: keyof typeof singulars): string {
 }
 
 function groupDigits(amount: number): string {
-  return amount.toLocaleString('en-US')
+  return String(amount).replace(/\B(?=(\d{3})+$)/g, ',')
 }
 
 /** Whether a table, a path or a collection of entries holds data that good releases often purge. */

@@ -70,7 +70,9 @@ export function lastCountOf(
   if (lineage === undefined || version === undefined) return undefined
   const passed = versions.get(version)?.rehearsal.passed
   if (passed?.count !== undefined) return { version, ...passed.count }
-  if (!traitsOf(upgradeAt(log, lineage, version)).hasOwnRelease) return undefined
-  const gap = countOrderFor(state, version) ? 'no rehearsal has counted the data' : 'a revert waits for no count'
+  const upgrade = upgradeAt(log, lineage, version)
+  if (!traitsOf(upgrade).hasOwnRelease && (upgrade?.transform ?? 'none') === 'none') return undefined
+  const isRevert = entryOf(log, version).descriptor.reverts !== undefined
+  const gap = isRevert ? 'a revert waits for no count' : 'no rehearsal has counted the data'
   return { version, counted: {}, gaps: [gap], losses: [] }
 }

@@ -37,7 +37,7 @@ export interface RehearsedState {
   readonly roundTrip?: RoundTrip
   /** Absent if the core has not asked for a replay, or if the rehearsal was skipped. */
   readonly replay?: Replay
-  /** Absent if the core has not asked for a count, if the rehearsal was skipped, or if a class keeps its state. */
+  /** Absent if the core has not asked for a count, or if a class keeps its state. A skipped rehearsal can still find a database that an image leaves behind. */
   readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true

@@ -4,9 +4,9 @@
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
+import { isTransient } from '@instar/core'
 import type { CounterLine } from './counter-output.js'
 import { countOrdinaryFiles, isDatabaseTree, isRepository, isSqliteFile } from './database-files.js'
-import { isTransient } from './inventory.js'
 import { countCells, countRows, withDatabase } from './sqlite-tables.js'
 
 /** The input of the counter. Each entry has its name in the inventory, and its path in the sandbox. */

@@ -2,14 +2,14 @@
 // service would look newly installed.
 
 import { existsSync } from 'node:fs'
-import { foldersOf, processesOf, type DataCount, type Loss, type ProgramPlan } from '@instar/core'
+import { foldersOf, isTransient, processesOf, type DataCount, type Loss, type ProgramPlan } from '@instar/core'
 import { isInside, sizeWithin } from '@instar/disk'
 import { dataFolderOf } from '../files/binding.js'
 import { rootNameOf } from '../files/roots.js'
 import type { Environment } from '../launch/environment.js'
 import { toPrintableName } from './counter-output.js'
 import type { CountedPart } from './file-inventory.js'
-import { isTransient, type Gap } from './inventory.js'
+import type { Gap } from './inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
 /** An upgrade on a copy. `volumes` are those of the live program. */

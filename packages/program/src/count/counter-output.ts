@@ -1,7 +1,8 @@
 // The counter opens files that the service has written, so the peer does not trust its output. All sentences come from this file (R23).
 
+import { isTransient } from '@instar/core'
 import * as z from 'zod'
-import { isTransient, type ColumnInventory, type Gap, type Inventory, type TableInventory } from './inventory.js'
+import type { ColumnInventory, Gap, Inventory, TableInventory } from './inventory.js'
 
 const name = z.string().transform(toPrintableName)
 const amount = z.int().min(0).max(1e12)

@@ -8,8 +8,16 @@
 // 5. All tables together lose half their rows.
 
 import { posix } from 'node:path'
-import { isDeclaredLoss, lossKinds, toOneLine, type CountOrder, type DataCount, type Loss } from '@instar/core'
-import { isTransient, type Gap, type Inventory, type TableInventory } from './inventory.js'
+import {
+  isDeclaredLoss,
+  isTransient,
+  lossKinds,
+  toOneLine,
+  type CountOrder,
+  type DataCount,
+  type Loss
+} from '@instar/core'
+import type { Gap, Inventory, TableInventory } from './inventory.js'
 
 interface Table extends TableInventory {
   readonly database: string
@@ -50,7 +58,7 @@ export function compareInventories(before: Inventory, after: Inventory, { declar
 function listTables({ databases }: Inventory, gaps: readonly Gap[]): Table[] {
   return databases
     .flatMap(({ name, tables }) => tables.map(table => ({ ...table, database: name })))
-    .filter(table => !isTransient(toPath(table)) && !isInGap(toPath(table), gaps))
+    .filter(table => !isTransient(table.name) && !isInGap(toPath(table), gaps))
 }
 
 function listFolders({ folders }: Inventory, gaps: readonly Gap[]): Folders {

@@ -40,5 +40,3 @@ export interface Gap {
   /** A clause that follows "because". It quotes no output of a command (R23). */
   readonly cause: string
 }
-
-export { isTransient } from '@instar/core'

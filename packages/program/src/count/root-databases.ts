@@ -2,11 +2,11 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream, lstatSync } from 'node:fs'
+import { isTransient } from '@instar/core'
 import { fileHelper } from '@instar/disk'
 import { resolveInRoot } from '@instar/sandbox'
 import { writtenFilesIn } from '../files/roots.js'
 import { isSqliteFile } from './database-files.js'
-import { isTransient } from './inventory.js'
 
 /** A database file, by its path in the image. */
 export interface RootDatabase {

@@ -13,14 +13,12 @@ import { isMigrating } from '../supervisor/queries.js'
 import { jobOf, whyUnsettled } from '../switch/switch-steps.js'
 import type { OnCopy } from './rehearsal-copy.js'
 
-/** The half of an inventory that needs the running release. */
-export type Observed = ServerInventory
-
 /** How long a release gets to pass its `settled` check. The old one has just passed it on the real data. */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
 /** Without a health check, a first start lasts for the whole start timeout. A good release should not wait that long. */
 const firstStartMs = 2000
+const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
 const serversMsMax = 60_000
 const abandonedMax = 100
 
@@ -33,14 +31,17 @@ export async function isWorthCounting(init: OnCopy): Promise<boolean> {
 }
 
 /** Lets the old release finish the work of its start, and counts at its servers. */
-export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<Observed> {
+export async function observeOld(init: OnCopy, runner: ProgramRunner): Promise<ServerInventory> {
   init.onProgress({ stage: 'counting the data' })
   await awaitSettled(runner, settleMsMax.old, init.signal)
   return countAtServers(init, runner)
 }
 
 /** Lets the new release finish its migrations, and counts at its servers. With `isEarly`, a process was still in its first start. */
-export async function observeNext(init: OnCopy, runner: ProgramRunner): Promise<Observed & { isEarly?: boolean }> {
+export async function observeNext(
+  init: OnCopy,
+  runner: ProgramRunner
+): Promise<ServerInventory & { isEarly?: boolean }> {
   const [{ signal, isPatient }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
   const late = AbortSignal.timeout(isPatient ? init.plan.limits.transformMs : firstStartMs)
@@ -56,7 +57,7 @@ export async function observeNext(init: OnCopy, runner: ProgramRunner): Promise<
   return { databases: [], gaps: [{ name: '', cause }] }
 }
 
-async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promise<Observed> {
+async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promise<ServerInventory> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), serversMsMax)
   const observed = await takeServerInventory(runner, AbortSignal.any([signal, late.signal]))
@@ -70,9 +71,9 @@ async function countAtServers({ signal }: OnCopy, runner: ProgramRunner): Promis
  *
  * @param old absent if the old release has not run on this copy
  */
-export async function beginCount(init: OnCopy, order: CountOrder, old: Observed | undefined) {
+export async function beginCount(init: OnCopy, order: CountOrder, old: ServerInventory | undefined) {
   const before = await takeInventory(init, 'before', old)
-  return async (next: Observed): Promise<DataCount> => {
+  return async (next: ServerInventory): Promise<DataCount> => {
     const cause = 'the running release has not run on the copy'
     const unmatched =
       old === undefined
@@ -86,7 +87,11 @@ export async function beginCount(init: OnCopy, order: CountOrder, old: Observed 
 /** Adds the databases that an image leaves behind. That needs no running program, so a skipped rehearsal finds them too. */
 export async function completeCount(
   init: OnCopy,
-  { count, skipped }: { readonly count?: DataCount; readonly skipped?: string }
+  {
+    count,
+    skipped,
+    isEarly
+  }: { readonly count?: DataCount; readonly skipped?: string; readonly isEarly?: boolean | undefined }
 ): Promise<DataCount | undefined> {
   if (init.counts === undefined) return undefined
   const upgrade = toCountedUpgrade(init)
@@ -97,7 +102,11 @@ export async function completeCount(
     .slice(0, abandonedMax)
   if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, losses }
   const rest = count ?? (await listOnlyGaps(upgrade, init.counts))
-  return { ...rest, gaps: [...new Set([...gaps, ...rest.gaps])], losses: [...losses, ...rest.losses] }
+  return {
+    ...rest,
+    gaps: [...new Set([...gaps, ...rest.gaps, ...(isEarly ? [earlyGap] : [])])],
+    losses: [...losses, ...rest.losses]
+  }
 }
 
 /** Whether a count has an undeclared loss that another run of the migration might not have. */
@@ -111,7 +120,7 @@ async function listOnlyGaps(upgrade: CountedUpgrade, order: CountOrder): Promise
   return compareInventories({ ...empty, gaps: (await listCountedParts(upgrade, 'before')).gaps }, empty, order)
 }
 
-async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?: Observed): Promise<Inventory> {
+async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?: ServerInventory): Promise<Inventory> {
   const { launcher, signal, plan } = init
   init.onProgress({ stage: 'counting the data' })
   const { parts, gaps } = await listCountedParts(toCountedUpgrade(init), moment)

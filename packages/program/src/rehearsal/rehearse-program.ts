@@ -9,14 +9,12 @@ import {
   errorCodeOf,
   grantsOf,
   messageOf,
-  noReplayReasons,
   programsOfPlan,
   routelessBundleId,
   toClause,
   type CountOrder,
   type HostPlan,
   type InconclusiveRehearsal,
-  type LeftOutCause,
   type Replay,
   type RoundTrip,
   type RoundTripPlans,
@@ -24,20 +22,14 @@ import {
 } from '@instar/core'
 import { noLinks, ScratchFolder } from '@instar/disk'
 import {
-  excuseExpiredTokens,
+  defaultPace,
   isVerdict,
   rehearseOnCopy,
-  SwitchClock,
-  withLeftOut,
-  type StateRehearsalReport,
-  type StateRehearsalResult,
-  type ReplayTarget,
-  type SampledRead,
-  type Baseline,
-  defaultPace,
-  learnBaseline,
   replayReads,
-  skippedReplay
+  SwitchClock,
+  type Baseline,
+  type StateRehearsalReport,
+  type StateRehearsalResult
 } from '@instar/driver'
 import { createRedaction, type RootLayers } from '@instar/sandbox'
 import { rollbackTestFailed } from '@instar/simulator-runtime/host'
@@ -55,6 +47,7 @@ import { jobOf } from '../switch/switch-steps.js'
 import { discardDatabaseCopies, renewDatabaseCopies, type CopiedData } from './database-copies.js'
 import { estimateSocketNeed, listLivePaths } from './live-paths.js'
 import { createMutingLauncher } from './muting-launcher.js'
+import { runOldRelease, type Learned } from './old-release.js'
 import {
   assertCopied,
   copyAgain,
@@ -66,35 +59,13 @@ import {
   type OnCopy,
   type ProgramRehearsal
 } from './rehearsal-copy.js'
-import {
-  beginCount,
-  completeCount,
-  hasDoubtfulLoss,
-  isWorthCounting,
-  observeNext,
-  observeOld,
-  type Observed
-} from './rehearsal-count.js'
+import { beginCount, completeCount, hasDoubtfulLoss, isWorthCounting, observeNext } from './rehearsal-count.js'
 import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
 import { withTarget } from './replay-target.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 
 /** With `isEarly`, the data was counted during a first start. */
 type Outcome = Partial<StateRehearsalReport> & { readonly isEarly?: boolean }
-
-/** The reads that the running release has answered well on the copy. If there are none, `replay` can say why. */
-interface Learned {
-  readonly baselines: readonly Baseline[]
-  readonly replay?: Replay
-  /** Confirms a lock-out, which replaces the copy, and adds the routes that were left out. */
-  readonly complete?: (replay: Replay) => Promise<Replay>
-  /** The size of the sample. Set if the running release was started for the replay. */
-  readonly sampled?: number
-  /** Set if the running release was started on the present copy, and may have changed it. */
-  readonly isCopyUsed?: boolean
-  /** The count at its database servers, on the present copy. */
-  readonly observed?: Observed | undefined
-}
 
 /** An overlay copies a whole file at its first write. That may be the cause of a longer pause, which callers would never see. */
 const trustedPauseMs = 30_000
@@ -180,8 +151,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const { files, bytes, overlaidBytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
   const trying = obstacle === undefined && (await isWorthCounting(init)) ? init : withoutCount(init)
-  const learned = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
-  const { baselines, sampled } = learned
+  const learned: Learned = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
   const { isEarly, ...outcome }: Outcome =
     obstacle === undefined ? await upgradeUnlessInconclusive(trying, learned) : { skipped: obstacle }
   if (isEarly && !init.isPatient && hasDoubtfulLoss(outcome.count, init.counts)) {
@@ -191,14 +161,14 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
     assertCopied(again.skipped)
     return again
   }
-  const count = await completeCount(init, outcome)
-  const found = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
+  const count = await completeCount(init, { ...outcome, isEarly })
+  const found = outcome.replay ?? learned.replay
   const replay = found && ((await learned.complete?.(found)) ?? found)
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
     (skipped === undefined
-      ? await roundTripOn(init, init.roundTrip, baselines)
+      ? await roundTripOn(init, init.roundTrip, learned.baselines)
       : { calls: 0, unchecked: [], failures: [skipped] })
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
@@ -213,68 +183,6 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
 
 function withoutCount({ counts: _, ...rest }: OnCopy): OnCopy {
   return rest
-}
-
-/** Runs the running release on the copy, if the replay or the count needs that. Data that each start purges is then no loss. */
-async function runOldRelease(init: OnCopy): Promise<Learned> {
-  const learned = init.replays ? await learn(init) : { baselines: [] }
-  if (learned.sampled !== undefined) return { ...learned, isCopyUsed: true }
-  if (init.counts === undefined || !mayStartRunning(init)) return learned
-  init.onProgress({ stage: 'counting the data' })
-  const observed = await withRunning(init, runner => observeOld(init, runner)).catch((thrown: unknown) => {
-    if (!isVerdict(thrown, init.signal)) throw thrown
-    // The files can still be counted.
-    return undefined
-  })
-  return { ...learned, observed, isCopyUsed: true }
-}
-
-/** Sends the sample to the running release on the copy. */
-async function learn(init: OnCopy): Promise<Learned> {
-  const nothing = (why: string): Learned => ({ baselines: [], replay: skippedReplay(why) })
-  const { serving, signal } = init
-  const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
-  const all = init.sample?.()
-  if (all === undefined) return nothing(noReplayReasons.setting)
-  if (all.length === 0) return nothing(noReplayReasons.noSample)
-  // A future translator has a state that the copy lacks.
-  const sample = all.filter(each => each.revision <= plan.object.revision)
-  if (sample.length === 0) return nothing('all recent reads went to a future translator')
-  if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
-  init.onProgress({ stage: 'replaying recent requests' })
-  let observed: Observed | undefined
-  const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
-    if (isFresh) assertCopied(await copyAgain(init))
-    return withRunning(init, async runner => {
-      const result = await withTarget(init, runner, plan, sample, work)
-      observed = init.counts && (await observeOld(init, runner))
-      return result
-    })
-  }
-  const pace = { ...defaultPace, signal }
-  const causes = new Map<SampledRead, LeftOutCause>(
-    all.filter(each => !sample.includes(each)).map(each => [each, 'unshared'])
-  )
-  try {
-    const baselines = await learnBaseline(sample, onCopy, pace, (read, cause) => causes.set(read, cause))
-    const complete = async (replay: Replay): Promise<Replay> => {
-      const confirmed = await excuseExpiredTokens(replay, baselines, onCopy, pace).catch((thrown: unknown) => {
-        if (!isVerdict(thrown, signal)) throw thrown
-        // A running release that does not start again excuses nothing.
-        return replay
-      })
-      return withLeftOut(confirmed, all, causes)
-    }
-    if (baselines.length > 0) return { baselines, complete, sampled: sample.length, observed }
-    return {
-      ...nothing('the running release answers no recent read well on the copy'),
-      complete,
-      sampled: sample.length, observed
-    }
-  } catch (thrown) {
-    if (!isVerdict(thrown, signal)) throw thrown
-    return { ...nothing('the running release does not start on the copy'), sampled: sample.length }
-  }
 }
 
 /** A failure that may not be the new version's fault is inconclusive. */

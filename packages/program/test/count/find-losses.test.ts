@@ -1,7 +1,7 @@
-import { describeLoss } from '@instar/core'
+import { describeLoss, isTransient } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { compareInventories } from '../../src/count/find-losses.js'
-import { isTransient, type Inventory, type TableInventory } from '../../src/count/inventory.js'
+import type { Inventory, TableInventory } from '../../src/count/inventory.js'
 
 type Tables = Record<string, number | Partial<TableInventory>>
 
@@ -21,7 +21,7 @@ const app = (tables: Tables) => databases({ 'data/app.db': tables })
 const folders = (files: Record<string, number>) => ({ ...databases({}), folders: new Map(Object.entries(files)) })
 const email = (filled: number, varies = true) => ({ columns: [{ name: 'email', filled, varies }] })
 const child = (rows: number, parent = 'posts') => ({ rows, parents: [parent] })
-const shards = (files: number) => Object.fromEntries([...'abcdef'].map(each => [`data/uploads/${each}`, files]))
+const shards = (files: number) => Object.fromEntries([1, 2, 3, 4, 5, 6].map(each => [`data/uploads/${each}`, files]))
 
 function listLosses(before: Inventory, after: Inventory, ...declared: string[]): string[] {
   return compareInventories(before, after, { declared }).losses.map(describeLoss)
@@ -31,6 +31,12 @@ describe('the count (R28)', () => {
   it.each<[string, Inventory, Inventory, string]>([
     ['an emptied table', app({ comments: 1204 }), app({ comments: 0 }), 'comments: 1,204 rows before, 0 after'],
     ['exactly a tenth of the rows', app({ posts: 100 }), app({ Posts: 90 }), 'posts: 100 rows before, 90 after'],
+    [
+      'a loss in the database of a job board',
+      databases({ 'db/jobs': { ads: 9 } }),
+      databases({}),
+      'ads: 9 rows before, 0 after'
+    ],
     ['a deleted database', app({ posts: 1, empty: 0 }), databases({}), 'posts: 1 row before, 0 after'],
     ['half of all rows in a dropped table', app({ a: 50, b: 50 }), app({ a: 50 }), 'b: 50 rows before, 0 after'],
     [
@@ -109,7 +115,6 @@ describe('the count (R28)', () => {
     ['a dropped table with under half of all rows', app({ a: 51, b: 50 }), app({ a: 51 })],
     ['nine cells that become equal', app({ users: email(9) }), app({ users: email(9, false) })],
     ['purged sessions and jobs', app({ posts: 1, user_sessions: 900, jobs: 5 }), app({ posts: 1, jobs: 0 })],
-    ['a purged database in a cache', databases({ 'data/cache/a.db': { pages: 9 } }), databases({})],
     [
       'tombstones, whose children and grandchildren go',
       app({ posts: 100, comments: child(20), likes: child(9, 'comments') }),
