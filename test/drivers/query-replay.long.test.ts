@@ -52,7 +52,7 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
     ...commit,
     object: { ...commit.object, revision },
     steps: upgrade.steps.map(step => ({ ...step, transform: 'none', toRevision: revision })),
-    past: past === '' ? [] : [{ ...commit.object, version: 1, className: 'Counter', model: 'direct' }]
+    past: past === '' ? [] : [{ ...commit.object, model: 'direct' }]
   }
   const order = { plan, replays: true, isSample: true, skipsEntries: true } as const
   const result = await driver.rehearseState({ ...order, signal, onProgress: () => undefined })

@@ -11,12 +11,12 @@ import { prefixRange, View } from '../state/view.js'
 import { stateError, machineFaultIn } from '../state/database.js'
 import { prefixOf } from '../state/spaces.js'
 
-/** Reads the old state and writes the new one. A conversion entry by entry returns its run. */
+/** Reads the old state and writes the new one. A conversion entry by entry returns its `MappingRun`. */
 export type TransformWork = (states: {
   readonly old: OldAccess
   readonly built: BuildAccess
   readonly signal: AbortSignal
-}) => Promise<MappingRun | void>
+}) => Promise<unknown>
 
 export function viewOf(access: Access, space: string): View {
   return new View(access, prefixOf(space))

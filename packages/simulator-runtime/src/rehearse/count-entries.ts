@@ -3,7 +3,7 @@
 //
 // The name of a sublevel can be data, such as a user's name. So a loss carries only a name that the authors have declared, or `entries`.
 
-import { isDeclaredLoss, isTransient, type CountOrder, type DataCount, type Loss } from '@instar/core'
+import { closing, isDeclaredLoss, isTransient, type CountOrder, type DataCount, type Loss } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { pathOf } from '../build/state-mapping.js'
 import type { Transformed } from '../open/apply-plan.js'
@@ -59,11 +59,17 @@ function toLoss(name: string, before: number, after: number): Loss {
 async function measureSpace(db: Database, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
   let entries = 0
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
-    entries += part.length
-    for (const name of part.map(([key]) => findDeclaredName(declared, key)))
-      if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + 1)
-  }
+  const { lower, upper } = prefixRange(prefixOf(space))
+  // The database returns texts much faster than buffers.
+  const keys = db.keys<string>({ gte: lower, lt: upper, keyEncoding: 'utf8' })
+  await closing(keys, async () => {
+    for (let part; (part = await keys.nextv(1000)).length > 0;) {
+      entries += part.length
+      if (declared.length === 0) continue
+      for (const name of part.map(key => findDeclaredName(declared, Buffer.from(key).toString('latin1'))))
+        if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + 1)
+    }
+  })
   return { entries, sizes }
 }
 
