@@ -34,7 +34,7 @@ export async function countEntries(
 async function findLosses(db: Database, { old, made, run }: Transformed, { declared }: CountOrder) {
   const { entries, sizes } = await measureSpace(db, old, declared)
   // A transform in one piece may merge any number of entries into one, so only an emptied state counts.
-  if (run === undefined && (await hasEntries(db, made.object))) return { entries, losses: [] }
+  if (run === undefined && (await hasFilledEntry(db, made.object))) return { entries, losses: [] }
   const left = new Map(sizes)
   let [excused, lost] = [0, 0]
   for await (const key of run?.listDropped(db, prefixOf(old)) ?? listFilled(db, old)) {
@@ -73,9 +73,11 @@ async function measureSpace(db: Database, space: string, declared: readonly stri
   return { entries, sizes }
 }
 
-async function hasEntries(db: Database, space: string): Promise<boolean> {
-  const { lower, upper } = prefixRange(prefixOf(space))
-  return (await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length > 0
+async function hasFilledEntry(db: Database, space: string): Promise<boolean> {
+  const keys = listFilled(db, space)
+  const { done } = await keys.next()
+  await keys.return(undefined)
+  return done !== true
 }
 
 /** Yields the keys of a space. It leaves out an entry such as `size: 0`, because an unused object has that too. */

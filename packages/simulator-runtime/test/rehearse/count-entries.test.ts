@@ -108,6 +108,12 @@ describe('the count of a transform in one piece', () => {
   it.each<[string, Stored, Transform, string[]]>([
     ['catches an emptied state', users, forget, ['entries 100 → 0']],
     ['catches the loss of the only entry', { value: 7 }, forget, ['entries 1 → 0']],
+    [
+      'catches a state that only says that it is empty',
+      { value: 7 },
+      ({ newState }) => newState.put('size', 0),
+      ['entries 1 → 0']
+    ],
     ['accepts merged entries', users, ({ newState }) => newState.put('all', users), []],
     ['accepts a move to the past simulation object', { value: 7 }, ({ pastState }) => pastState.put('value', 7), []],
     ['accepts an unused object', { size: 0 }, forget, []],
