@@ -1,5 +1,5 @@
 // Breaks the next release of three real programs in three ways each. All nine releases pass their health check. The breaks were chosen
-// before their results were known, so this file also records what a replay misses.
+// before their results were known, so this file also records what a replay misses. A tenth release deletes a database.
 
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -32,7 +32,7 @@ const options = {
 }
 
 test('the replay catches three broken releases of Gitea', options, async () => {
-  const rehearse = rehearserOf(await startUsed(gitea), 'gitea-1.25.5', 'gitea')
+  const rehearse = rehearserOf((await startUsed(gitea)).machine, 'gitea-1.25.5', 'gitea')
   const before = (command: string) => ({ script: `(cd "$3" && ${command}) && exec ./real "$@"` })
   const templates = 'custom/templates/repo/issue'
   const brokenTemplate = before(`mkdir -p ${templates} && echo '{{.Issue.Renamed}}' > ${templates}/view_content.tmpl`)
@@ -45,8 +45,21 @@ test('the replay catches three broken releases of Gitea', options, async () => {
   expect(await rehearse(wrongRepositories)).toContain('caught: GET /api/v1/repos/ann/notes/branches emptyList')
 })
 
+test('a release that deletes the database of Gitea stops before its switch', options, async () => {
+  const server = await startUsed(gitea)
+  const { folder, run } = server.machine
+  await gitea.install('1.25.5', join(folder, 'broken'))
+  await mkdir(join(folder, 'broken/steps'))
+  await writeFile(join(folder, 'broken/steps/1-wipe'), '#!/bin/sh\nrm "$INSTAR_DATA"/data/gitea.db*\n', { mode: 0o755 })
+  await expect(run('instar release ./broken --migrations steps')).rejects.toThrow(/\d+ rows before, 0 after/)
+  const { running, count } = await server.status()
+  expect(running.version).toBe(1)
+  expect(count?.losses).toContainEqual({ kind: 'rows', name: 'issue', before: 2, after: 0 })
+  await server.expectIntact('1.25.4')
+})
+
 test('the replay catches two of three broken releases of Node-RED', options, async () => {
-  const rehearse = rehearserOf(await startUsed(nodeRed), 'node-red-5.0.7', nodeRed.main)
+  const rehearse = rehearserOf((await startUsed(nodeRed)).machine, 'node-red-5.0.7', nodeRed.main)
   const lostScript = { damage: 'rm node_modules/@node-red/editor-client/public/red/red.min.js' }
   const wrongFlowFile = { damage: `sed -i '1a process.argv.push("other-flows.json");' ${nodeRed.main}` }
   const lostNodes = { damage: 'rm -r node_modules/@node-red/nodes/core/network' }
@@ -94,7 +107,7 @@ function rehearserOf(machine: Machine, release: string, main: string) {
   }
 }
 
-async function startUsed(software: Software): Promise<Machine> {
+async function startUsed(software: Software): Promise<Server> {
   const { client, servers } = await createMachines()
   const server = new Server(servers[0], software)
   await server.useByHand()
@@ -102,7 +115,7 @@ async function startUsed(software: Software): Promise<Machine> {
   await server.start(server.command('peer start'))
   await server.logIn(client)
   await server.user.browse?.()
-  return server.machine
+  return server
 }
 
 function settingsOf(receiver: string): string {
