@@ -83,7 +83,8 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
   const { status, body, isTranslated } = answer
   const value = parseContent(answer)
   // WebDAV lists its results with a status for each.
-  addFields(fields, value ?? (status === 207 ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : undefined), '', 0)
+  const isWebDav = value === undefined && status === 207
+  addFields(fields, isWebDav ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : value, '', 0)
   const content = digestAnswer(answer, value)
   const html = isSuccess(answer) && isPage(answer) ? body.toString() : ''
   const missingAsset = await findMissingAsset(read, html, send, served)
