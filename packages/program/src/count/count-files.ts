@@ -6,7 +6,7 @@ import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
 import { isTransient } from '@instar/core'
 import type { CounterLine } from './counter-output.js'
-import { countOrdinaryFiles, isDatabaseTree, isRepository, isSqliteFile } from './database-files.js'
+import { classifyDatabaseTree, countOrdinaryFiles, isRepository, isSqliteFile } from './database-files.js'
 import { countCells, countRows, withDatabase } from './sqlite-tables.js'
 
 /** The input of the counter. Each entry has its name in the inventory, and its path in the sandbox. */
@@ -59,7 +59,10 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
   const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
   const search = ({ name, path }: Entry): 'done' | 'late' => {
     const names = readdirSync(path, 'latin1')
-    if (isDatabaseTree(names)) return 'done'
+    const tree = classifyDatabaseTree(names)
+    // The gap also covers the other count, in which an older release may lack the marks of that database.
+    if (tree === 'unsupported') report({ kind: tree, name })
+    if (tree !== undefined) return 'done'
     if (isRepository(names)) {
       // Git packs its objects and references, so a repository counts as one file of the folder above.
       report({ kind: 'files', name: name.replace(/\/[^/]+$/, ''), files: 1 })

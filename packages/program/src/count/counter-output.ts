@@ -11,7 +11,7 @@ const columns = z.array(z.object({ name, filled: amount, varies: z.boolean() }))
 
 const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('files'), name, files: amount }),
-  z.object({ kind: z.literal(['unreadable', 'unfinished']), name }),
+  z.object({ kind: z.literal(['unreadable', 'unfinished', 'unsupported']), name }),
   z.object({ kind: z.literal('searched'), databases: z.array(name) }),
   z.object({ kind: z.literal('rows'), name, tables }),
   z.object({ kind: z.literal('cells'), name, table: name, columns })
@@ -20,7 +20,11 @@ const lineSchema = z.discriminatedUnion('kind', [
 /** One result of the counter. `searched` follows the last folder, and announces the databases. */
 export type CounterLine = z.infer<typeof lineSchema>
 
-const folderCauses = { unreadable: 'the folder cannot be read', unfinished: 'the folder has too many entries' }
+const folderCauses = {
+  unreadable: 'the folder cannot be read',
+  unfinished: 'the folder has too many entries',
+  unsupported: 'the peer cannot read this kind of database'
+}
 
 /** Makes a name that the service has chosen safe for the operator's terminal. */
 export function toPrintableName(text: string): string {

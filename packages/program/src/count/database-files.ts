@@ -24,9 +24,13 @@ const flatMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
 /** The logs and segments of SQLite, Redis, etcd, InfluxDB and others, and the files that exist only while a server runs. */
 const ownFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
 
-/** Whether a folder with these entries holds only a database. */
-export function isDatabaseTree(names: readonly string[]): boolean {
-  return Object.values(treeMarkers).some(markers => markers.every(each => names.includes(each)))
+/** The SQL servers count their own tables, and a search index can be rebuilt. */
+const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
+
+/** Says whether the database in a folder with these entries leaves a gap in the count. Undefined for an ordinary folder. */
+export function classifyDatabaseTree(names: readonly string[]): 'covered' | 'unsupported' | undefined {
+  const found = Object.entries(treeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
+  return found && (coveredSystems.includes(found[0]) ? 'covered' : 'unsupported')
 }
 
 /** Whether a folder with these entries is a Git repository. */

@@ -4,6 +4,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { expect, it } from 'vitest'
 import { countFiles } from '../../src/count/count-files.js'
 import { parseCounterLine, toInventory, type CounterLine } from '../../src/count/counter-output.js'
+import { compareInventories } from '../../src/count/find-losses.js'
 import { createTree } from '../jobs.js'
 
 const numbers = (count: number) =>
@@ -119,6 +120,15 @@ it.for([
 ])('counts the uploads, but not %s', paths => {
   const { folders } = count(writeFiles(`uploads/a uploads/b ${paths}`))
   expect([...folders].filter(([, files]) => files > 0)).toEqual([['data/uploads', 2]])
+})
+
+it('reports a database that it cannot read, even if only the new release marks its folder', () => {
+  const blocks = 'wal/1 a/meta.json a/chunks/1 b/chunks/1'
+  const [before, after] = [count(writeFiles(blocks)), count(writeFiles(`${blocks} chunks_head/1`))]
+  expect(compareInventories(before, after, { declared: [] })).toMatchObject({
+    gaps: ['data was not counted, because the peer cannot read this kind of database'],
+    losses: []
+  })
 })
 
 it('counts a Git repository as one file', () => {
