@@ -35,10 +35,9 @@ export interface ProgramRehearsal extends StateRehearsal {
 /** A rehearsal that has a place for its copy. */
 export interface OnCopy extends ProgramRehearsal, CopiedData {
   readonly serving: Served
+  /** Undefined in a thorough rehearsal, which has a plain copy and waits for each first start. */
   readonly overlays: Map<string, RootLayers> | undefined
   readonly launcher: MutingLauncher
-  /** Set if the count waits for the end of each first start. */
-  readonly isPatient?: true
 }
 
 /** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */

@@ -42,9 +42,9 @@ export async function observeNext(
   init: OnCopy,
   runner: ProgramRunner
 ): Promise<ServerInventory & { isEarly?: boolean }> {
-  const [{ signal, isPatient }, processes] = [init, runner.started?.processes]
+  const [{ signal, overlays }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
-  const late = AbortSignal.timeout(isPatient ? init.plan.limits.transformMs : firstStartMs)
+  const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartMs)
   // The trial judges a crash.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
   if (await awaitSettled(runner, settleMsMax.next, signal))
@@ -113,6 +113,11 @@ export async function completeCount(
 export function hasDoubtfulLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
   const declared = order?.declared ?? []
   return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
+}
+
+/** Whether such a loss was counted during a first start. Half of a migration can look like a loss. */
+export function hasEarlyLoss(count: DataCount | undefined, order: CountOrder | undefined): boolean {
+  return count?.gaps.includes(earlyGap) === true && hasDoubtfulLoss(count, order)
 }
 
 async function listOnlyGaps(upgrade: CountedUpgrade, order: CountOrder): Promise<DataCount> {

@@ -20,7 +20,7 @@ import {
   type RoundTripPlans,
   type StateMeta
 } from '@instar/core'
-import { noLinks, ScratchFolder } from '@instar/disk'
+import { ScratchFolder } from '@instar/disk'
 import {
   defaultPace,
   isVerdict,
@@ -59,7 +59,14 @@ import {
   type OnCopy,
   type ProgramRehearsal
 } from './rehearsal-copy.js'
-import { beginCount, completeCount, hasDoubtfulLoss, isWorthCounting, observeNext } from './rehearsal-count.js'
+import {
+  beginCount,
+  completeCount,
+  hasDoubtfulLoss,
+  hasEarlyLoss,
+  isWorthCounting,
+  observeNext
+} from './rehearsal-count.js'
 import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
 import { withTarget } from './replay-target.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
@@ -82,16 +89,16 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   if (back !== undefined) return rehearseOnce(init, undefined)
   const over = AbortSignal.any([signal, end.signal])
   const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
-    const counts = overlays.size === 0 || over.aborted || isClear(result, init)
+    const isFinal = over.aborted || isClear(result, init, overlays.size > 0)
     // A machine without overlays needs the room for plain copies. If the deletion fails, the next cleanup repeats it.
-    if (!counts && !result.ok && result.error.code === 'ProcessNotStarted')
+    if (!isFinal && !result.ok && result.error.code === 'ProcessNotStarted')
       for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
-    return [result, counts] as const
+    return [result, isFinal] as const
   })
   runner.rehearsal = { version: stateVersion, end, ended: trying }
-  const [first, counts] = await trying
-  if (counts) return first
+  const [first, isFinal] = await trying
+  if (isFinal) return first
   // An overlay cannot rename folders, and splits hard links. Some machines have no overlays at all.
   init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
   const second = await rehearseOnce(init, undefined)
@@ -110,8 +117,9 @@ const unmeasured = {
   ...{ copyMs: 0, transformMs: 0, pauseMs: 0, elapsedMs: 0 }
 }
 
-/** Whether a plain copy could give no better result. */
-function isClear(result: StateRehearsalResult, { counts }: ProgramRehearsal): boolean {
+/** Whether a plain copy, with a wait for each first start, could give no better result. */
+function isClear(result: StateRehearsalResult, { counts }: ProgramRehearsal, isOnOverlay: boolean): boolean {
+  if (!isOnOverlay) return !result.ok || !hasEarlyLoss(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
   const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
   if (skipped === undefined && pauseMs - portWaitMs > trustedPauseMs) return false
@@ -154,13 +162,6 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const learned: Learned = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
   const { isEarly, ...outcome }: Outcome =
     obstacle === undefined ? await upgradeUnlessInconclusive(trying, learned) : { skipped: obstacle }
-  if (isEarly && !init.isPatient && hasDoubtfulLoss(outcome.count, init.counts)) {
-    // Half of a migration can look like a loss.
-    await noLinks.remove(init.stateDirectory)
-    const again = await rehearseIn({ ...init, isPatient: true })
-    assertCopied(again.skipped)
-    return again
-  }
   const count = await completeCount(init, { ...outcome, isEarly })
   const found = outcome.replay ?? learned.replay
   const replay = found && ((await learned.complete?.(found)) ?? found)
