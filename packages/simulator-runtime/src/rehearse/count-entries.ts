@@ -24,7 +24,9 @@ export async function countEntries(
 ): Promise<DataCount> {
   try {
     const { entries, losses } = await findLosses(db, transformed, order)
-    return { ...earlier, counted: { entries, ...earlier.counted }, losses: [...earlier.losses, ...losses] }
+    const isPartial = transformed.run === undefined && entries > 0
+    const gaps = isPartial ? ['a transform in one piece was only checked for an emptied state'] : earlier.gaps
+    return { gaps, counted: { entries, ...earlier.counted }, losses: [...earlier.losses, ...losses] }
   } catch {
     // A count that fails stops nothing.
     return { ...earlier, gaps: ['the entries were not counted, because the copy could not be read'] }
@@ -32,22 +34,21 @@ export async function countEntries(
 }
 
 async function findLosses(db: Database, { old, made, run }: Transformed, { declared }: CountOrder) {
-  const { entries, sizes } = await measureSpace(db, old, declared)
-  // A transform in one piece may merge any number of entries into one, so only an emptied state counts.
-  if (run === undefined && (await hasFilledEntry(db, made.object))) return { entries, losses: [] }
+  const { entries, guarded, sizes } = await measureSpace(db, old, declared)
+  // A transform in one piece may merge any number of entries into one. It has emptied the state if not even one byte of each is left.
+  const bytesMin = Math.max(1, guarded)
+  if (run === undefined && (await hasBytes(db, made.object, bytesMin))) return { entries, losses: [] }
   const left = new Map(sizes)
-  let [excused, lost] = [0, 0]
-  for await (const key of run?.listDropped(db, prefixOf(old)) ?? listFilled(db, old)) {
-    const name = findDeclaredName(declared, key)
+  let lost = 0
+  for await (const key of run?.listDropped(db, prefixOf(old)) ?? listFilledKeys(db, old)) {
+    const collection = toCollectionName(key)
+    const name = findDeclaredName(declared, collection)
     if (name !== undefined) left.set(name, (left.get(name) ?? 0) - 1)
-    if (name !== undefined || isTransient(toCollectionName(key))) excused++
-    else lost++
+    else if (!isTransient(collection)) lost++
   }
   if (run === undefined) lost -= (await measureSpace(db, made.past, [])).entries
   const losses = [...sizes].map(([name, size]) => toLoss(name, size, left.get(name) ?? size))
-  // A large intended loss must not make another loss look small.
-  const before = entries - excused
-  if (10 * lost >= before) losses.unshift(toLoss(allEntries, before, before - lost))
+  if (10 * lost >= guarded) losses.unshift(toLoss(allEntries, guarded, guarded - lost))
   return { entries, losses: losses.filter(each => each.after < each.before) }
 }
 
@@ -55,40 +56,49 @@ function toLoss(name: string, before: number, after: number): Loss {
   return { kind: 'entries', name, before, after }
 }
 
-/** Counts all entries of a space, and those under each declared name. */
+/** Counts all entries of a space, and those under each declared name. `guarded` are those that are neither declared nor transient. */
 async function measureSpace(db: Database, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
-  let entries = 0
+  let [entries, guarded] = [0, 0]
   const { lower, upper } = prefixRange(prefixOf(space))
   // The database returns texts much faster than buffers.
   const keys = db.keys<string>({ gte: lower, lt: upper, keyEncoding: 'utf8' })
   await closing(keys, async () => {
     for (let part; (part = await keys.nextv(1000)).length > 0;) {
       entries += part.length
-      if (declared.length === 0) continue
-      for (const name of part.map(key => findDeclaredName(declared, Buffer.from(key).toString('latin1'))))
-        if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + 1)
+      const collections = Map.groupBy(part, key => toCollectionName(Buffer.from(key).toString('latin1')))
+      for (const [collection, { length }] of collections) {
+        const name = findDeclaredName(declared, collection)
+        if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + length)
+        else if (!isTransient(collection)) guarded += length
+      }
     }
   })
-  return { entries, sizes }
+  return { entries, guarded, sizes }
 }
 
-async function hasFilledEntry(db: Database, space: string): Promise<boolean> {
-  const keys = listFilled(db, space)
-  const { done } = await keys.next()
-  await keys.return(undefined)
-  return done !== true
+/** Whether the keys and values of a space's filled entries have at least this size. */
+async function hasBytes(db: Database, space: string, bytesMin: number): Promise<boolean> {
+  let bytes = 0
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
+    for (const [key, value] of part) if (isFilled(key, value)) bytes += withinSpace(key).length + value.length
+    if (bytes >= bytesMin) return true
+  }
+  return false
 }
 
-/** Yields the keys of a space. It leaves out an entry such as `size: 0`, because an unused object has that too. */
-async function* listFilled(db: Database, space: string): AsyncGenerator<ByteKey> {
+async function* listFilledKeys(db: Database, space: string): AsyncGenerator<ByteKey> {
   for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
-    for (const [key, value] of part)
-      if (/[!:/]/.test(withinSpace(key)) || !blankValues.some(blank => blank.equals(value))) yield key
+    for (const [key, value] of part) if (isFilled(key, value)) yield key
 }
 
-function findDeclaredName(declared: readonly string[], key: ByteKey): string | undefined {
-  return declared.find(name => name !== allEntries && isDeclaredLoss([name], toCollectionName(key)))
+/** An entry such as `size: 0` is no data, because an unused object has it too. */
+function isFilled(key: ByteKey, value: Buffer): boolean {
+  return /[!:/]/.test(withinSpace(key)) || !blankValues.some(blank => blank.equals(value))
+}
+
+function findDeclaredName(declared: readonly string[], collection: string): string | undefined {
+  return declared.find(name => name !== allEntries && isDeclaredLoss([name], collection))
 }
 
 /** Returns the outermost sublevel of an entry, or else its key up to the first colon or slash. */

@@ -80,6 +80,13 @@ describe('the count of a transform by entries', () => {
     expect(await losses({ edited: 1, other: 1 }, { ...dropping(0), futureEntries })).toEqual(['entries 2 → 1'])
   })
 
+  it('lets no kept sessions dilute a loss', async () => {
+    const entries: EntriesTransform['entries'] = async ({ key, value }, { newState }) => {
+      if (key.startsWith('session') || Number(key) >= 30) await newState.put(key, value)
+    }
+    expect(await losses({ ...users, ...numbered('session:', 400) }, { entries })).toEqual(['entries 100 → 70'])
+  })
+
   it('skips purged sessions', async () => {
     expect(await losses({ ...users, ...numbered('session:', 50) }, dropping(0))).toEqual([])
   })
@@ -114,6 +121,7 @@ describe('the count of a transform in one piece', () => {
       ({ newState }) => newState.put('size', 0),
       ['entries 1 → 0']
     ],
+    ['catches a state with only a marker', users, ({ newState }) => newState.put('schema', 2), ['entries 100 → 0']],
     ['accepts merged entries', users, ({ newState }) => newState.put('all', users), []],
     ['accepts a move to the past simulation object', { value: 7 }, ({ pastState }) => pastState.put('value', 7), []],
     ['accepts an unused object', { size: 0 }, forget, []],
