@@ -34,6 +34,9 @@ type Folders = ReadonlyArray<readonly [path: string, files: number]>
 /** The journal and the status have the result, so its size is limited. */
 const limits = { losses: 200, gaps: 10, characters: 200 }
 
+/** Many programs copy their database before a migration, and delete older copies. */
+const backupPath = /backup|[._-](bak|old|orig)(?![a-z])/i
+
 /** Compares the data before a migration with the data after it. Undeclared losses come first, and the largest first within a kind. */
 export function compareInventories(before: Inventory, after: Inventory, { declared }: CountOrder): DataCount {
   const gaps = [...before.gaps, ...after.gaps]
@@ -83,11 +86,17 @@ function findLostRows(
 ): Loss[] {
   const { pairs, gone, added } = pairTables(before, after)
   const moved = findMovedTables(pairs, gone, added)
-  const shrunk = pairs.flatMap(pair => (moved.has(pair.old) ? [] : compareTables(pair, added)))
+  const shrunk = pairs.flatMap(pair =>
+    compareTables(pair, added).filter(loss => !isExplained(loss, moved.get(pair.old)))
+  )
   // Rule 5 names the tables that are gone, because rule 1 names the others.
   const total = (tables: readonly Table[]): number => sumRows(tables.filter(each => !isDeclared(each.name)))
-  const isHalved = !isTotalUnknown && 2 * total(after) <= total(before)
-  const dropped = gone.filter(each => each.rows > 0 && !moved.has(each) && (isHalved || isDeclared(each.name)))
+  const kept = new Set(pairs.map(each => each.old.name))
+  const backups = new Set(gone.filter(each => kept.has(each.name) && backupPath.test(each.database)))
+  const isHalved = !isTotalUnknown && 2 * total(after) <= total(before.filter(each => !backups.has(each)))
+  const dropped = gone
+    .filter(each => each.rows > 0 && !moved.has(each) && !backups.has(each))
+    .filter(each => isHalved || isDeclared(each.name))
   return [...shrunk, ...dropped.map(({ name, rows }): Loss => ({ kind: 'rows', name, before: rows, after: 0 }))]
 }
 
@@ -111,8 +120,11 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
   return { pairs, gone: before.filter(each => !paired.has(each)), added }
 }
 
-/** Returns the old tables whose missing rows are exactly those of one added table, or of all together. An added table explains one move. */
-function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: readonly Table[]): Set<Table> {
+/**
+ * Returns the old tables whose missing rows are exactly those of one added table, or of all together, each with the share that has moved.
+ * An added table explains one move. A child gets the share of its parent.
+ */
+function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: readonly Table[]): Map<Table, number> {
   const unclaimed = added.map(each => each.rows)
   const claim = (rows: number): boolean => {
     const at = unclaimed.indexOf(rows)
@@ -121,13 +133,19 @@ function findMovedTables(pairs: readonly Pair[], gone: readonly Table[], added: 
     else return false
     return true
   }
-  const renamed = gone.filter(each => claim(each.rows))
-  const split = pairs.filter(({ old, next }) => old.rows > next.rows && claim(old.rows - next.rows))
+  const shares = new Map(gone.filter(each => claim(each.rows)).map(each => [each, 1]))
+  for (const { old, next } of pairs)
+    if (old.rows > next.rows && claim(old.rows - next.rows)) shares.set(old, 1 - next.rows / old.rows)
   // Rows that become tombstones lose their children. If the whole table has moved, a cascade has emptied the children by mistake.
-  const pruned = new Set(split.filter(each => each.next.rows > 0).map(each => each.old))
-  for (const { database, name } of pruned)
-    for (const { old } of pairs) if (old.database === database && old.parents.includes(name)) pruned.add(old)
-  return new Set([...renamed, ...split.map(each => each.old), ...pruned])
+  for (const [{ database, name }, share] of shares)
+    for (const { old } of share < 1 ? pairs : [])
+      if (old.database === database && old.parents.includes(name) && !shares.has(old)) shares.set(old, share)
+  return shares
+}
+
+/** A small new table can match the missing rows by chance. So a move explains only a loss of up to ten times its share. */
+function isExplained({ kind, before, after }: Loss, movedShare = 0): boolean {
+  return (kind === 'variety' ? 1 : 1 - after / before) <= 10 * movedShare
 }
 
 /** Applies rules 1 and 2. */
@@ -190,7 +208,7 @@ function mergeByName(losses: readonly Loss[]): Loss[] {
 }
 
 function describeGaps(gaps: readonly Gap[]): string[] {
-  const clauses = gaps.map(({ name, cause }) => `${toShown(name) || 'the data'} was not counted, because ${cause}`)
+  const clauses = gaps.map(({ name, cause }) => `${toShown(name) || 'the copy'} was not counted, because ${cause}`)
   const distinct = [...new Set(clauses)]
   const more = distinct.length - limits.gaps
   return more > 1 ? [...distinct.slice(0, limits.gaps), `${more} further parts were not counted`] : distinct

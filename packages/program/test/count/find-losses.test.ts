@@ -37,6 +37,18 @@ describe('the count (R28)', () => {
       databases({}),
       'ads: 9 rows before, 0 after'
     ],
+    [
+      'a cascade beside a new table with one row',
+      app({ posts: 200, comments: child(20) }),
+      app({ posts: 199, settings: 1, comments: child(0) }),
+      'comments: 20 rows before, 0 after'
+    ],
+    [
+      'a column of NULLs beside a new table with one row',
+      app({ users: email(100) }),
+      app({ users: { ...email(0), rows: 99 }, settings: 1 }),
+      'users.email: 100 filled cells before, 0 after'
+    ],
     ['a deleted database', app({ posts: 1, empty: 0 }), databases({}), 'posts: 1 row before, 0 after'],
     ['half of all rows in a dropped table', app({ a: 50, b: 50 }), app({ a: 50 }), 'b: 50 rows before, 0 after'],
     [
@@ -111,6 +123,11 @@ describe('the count (R28)', () => {
     ['a table that is split in two', app({ posts: 100 }), app({ pages: 30, articles: 70 })],
     ['rows that move to two new tables', app({ posts: 100 }), app({ posts: 50, pages: 30, drafts: 20 })],
     ['a column that moves to a new table', app({ users: email(80) }), app({ users: email(0), addresses: email(80) })],
+    [
+      'a deleted backup',
+      databases({ 'data/app.db': { posts: 9 }, 'data/app.db.bak': { posts: 9 } }),
+      app({ posts: 9 })
+    ],
     ['a dropped column', app({ users: email(80) }), app({ users: 100 })],
     ['a dropped table with under half of all rows', app({ a: 51, b: 50 }), app({ a: 51 })],
     ['nine cells that become equal', app({ users: email(9) }), app({ users: email(9, false) })],
