@@ -72,10 +72,13 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterOrder, report: 
     for (const own of names.map(each => Buffer.from(`/${each}`, 'latin1'))) {
       if (isLate()) return 'late'
       const entry = { name: name + own.toString(), path: Buffer.concat([path, own]) }
-      if (isTransient(entry.name)) continue
       const stats = lstatSync(entry.path)
-      if (stats.isDirectory()) queue.push(entry)
-      else if (stats.isFile() && isSqliteFile(entry.path, stats.size)) databases.push(entry)
+      const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
+      if (isTransient(entry.name)) {
+        // A file such as `index.db` can be the only database.
+        if (isDatabase) report({ kind: 'transient', name: entry.name })
+      } else if (stats.isDirectory()) queue.push(entry)
+      else if (isDatabase) databases.push(entry)
       else if (stats.isFile()) files.push(own.toString().slice(1))
     }
     report({ kind: 'files', name, files: countOrdinaryFiles(files) })

@@ -11,7 +11,7 @@ const columns = z.array(z.object({ name, filled: amount, varies: z.boolean() }))
 
 const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('files'), name, files: amount }),
-  z.object({ kind: z.literal(['unreadable', 'unfinished', 'unsupported']), name }),
+  z.object({ kind: z.literal(['unreadable', 'unfinished', 'unsupported', 'transient']), name }),
   z.object({ kind: z.literal('searched'), databases: z.array(name) }),
   z.object({ kind: z.literal('rows'), name, tables }),
   z.object({ kind: z.literal('cells'), name, table: name, columns })
@@ -20,10 +20,11 @@ const lineSchema = z.discriminatedUnion('kind', [
 /** One result of the counter. `searched` follows the last folder, and announces the databases. */
 export type CounterLine = z.infer<typeof lineSchema>
 
-const folderCauses = {
+const gapCauses = {
   unreadable: 'the folder cannot be read',
   unfinished: 'the folder has too many entries',
-  unsupported: 'the peer cannot read this kind of database'
+  unsupported: 'the peer cannot read this kind of database',
+  transient: 'its name marks it as temporary data'
 }
 
 /** Makes a name that the service has chosen safe for the operator's terminal. */
@@ -56,7 +57,7 @@ export function toInventory(lines: readonly CounterLine[], parts: readonly strin
     else if (line.kind === 'searched') found = line.databases
     else if (line.kind === 'rows') rows.set(line.name, line.tables)
     else if (line.kind === 'cells') cells.set(`${line.name}/${line.table}`, line.columns)
-    else gaps.push({ name: line.name, cause: folderCauses[line.kind] })
+    else gaps.push({ name: line.name, cause: gapCauses[line.kind] })
   for (const name of found ?? parts)
     if (!rows.has(name)) gaps.push({ name, cause: failure ?? 'SQLite cannot read the file' })
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {

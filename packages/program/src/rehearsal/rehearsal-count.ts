@@ -16,6 +16,8 @@ import type { OnCopy } from './rehearsal-copy.js'
 /** How long a release gets to pass its `settled` check. The old one has just passed it on the real data. */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
+/** The wait for a release without that check. Some programs open their port first, and migrate right afterwards. */
+const uncheckedMs = 1000
 /** Without a health check, a first start lasts for the whole start timeout. A good release should not wait that long. */
 const firstStartMs = 2000
 const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
@@ -139,7 +141,7 @@ async function takeInventory(init: OnCopy, moment: 'before' | 'after', observed?
 
 /** Returns false if the program ends, or the time is over, before its `settled` check passes. */
 async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: AbortSignal): Promise<boolean> {
-  if (runner.started?.job.program.settled === undefined) return true
+  if (runner.started?.job.program.settled === undefined) return delay(uncheckedMs, true, { signal })
   const endMs = performance.now() + limitMs
   while ((await whyUnsettled(runner)) !== undefined) {
     if (runner.running === undefined || performance.now() > endMs) return false

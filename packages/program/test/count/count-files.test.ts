@@ -103,6 +103,12 @@ it('loses only the cells of the largest table if the time ends there', () => {
   })
 })
 
+it('reports a database that it skips for its name', () => {
+  const root = crashAfter('CREATE TABLE t (a)')
+  renameSync(join(root, 'app'), join(root, 'index.db'))
+  expect(count(root)).toMatchObject({ databases: [], gaps: [{ name: 'data/index.db' }] })
+})
+
 it('follows no link', () => {
   const [root, other] = [createTree(), crashAfter('CREATE TABLE t (a)')]
   symlinkSync(other, join(root, 'folder'))
