@@ -204,6 +204,7 @@ describe('a caller with an Authorization header', () => {
 describe('a stranger', () => {
   const menu = Array.from({ length: 30 }, (_, at) => `<a>Department ${at}</a>`).join('')
   const page = (text: string, user = '') => `<script></script><div>${menu}<b>${user}</b></div><p>${text}</p>`
+  const names = Array.from({ length: 20 }, (_, at) => `<li>Patient ${at}</li>`).join('')
   const diary = page('Dentist on Monday')
   const shell =
     '<title>Notes</title><script>start()</script><noscript>This application works only if you turn on JavaScript.</noscript><h1>Notes</h1>'
@@ -217,6 +218,7 @@ describe('a stranger', () => {
     ['a page that was hidden', 'Salary: 5000', 404, 'Salary: 5000'],
     ['a page that showed a login form', diary, page('<input type=password>'), diary],
     ['a page with another account menu', `<nav>Ada</nav>Hello Ada${diary}`, 401, `<nav>Sign in</nav>${diary}`],
+    ['a list with the name of another account', `${names}Account: ada`, 302, `${names}Account: guest`],
     ['a calendar', multistatus(200, 'Dentist'), 401, multistatus(200, 'Dentist')],
     ['private numbers', { total: 30 }, 401, { total: 30 }],
     ['a private item of a public list', notes, notes.slice(0, 1), notes]

@@ -11,6 +11,8 @@ export interface Content {
   readonly isCut: boolean
   /** Set for HTML. A `shell` gets its content from its scripts, and a `login` page has a password field. */
   readonly page?: 'plain' | 'scripted' | 'shell' | 'login'
+  /** Set for HTML. Whether most texts of the page are links, as in a menu. */
+  readonly isMostlyLinks?: boolean
 }
 
 const phrasesMax = 2000
@@ -47,8 +49,8 @@ export function digestXml(xml: string): Content {
 
 /** Returns the content of a page, without its navigation and its code. */
 export function digestPage(html: string): Content {
-  const text = extractText(html)
-  const content = digestValue(text)
+  const { text, isMostlyLinks } = extractText(html)
+  const content = { ...digestValue(text), isMostlyLinks }
   if (/\btype=["']?password/i.test(html)) return { ...content, page: 'login' }
   if (!/<script/i.test(html)) return { ...content, page: 'plain' }
   const isShell = emptyMountPoint.test(html) || text.replace(/\s+/g, '').length < shellCharactersMax
@@ -65,14 +67,16 @@ function addPhrases(phrases: Set<number>, text: string, key: string): void {
 }
 
 /** Returns one line for each text between two tags. This needs no tree, so its time is linear for any page. */
-function extractText(html: string): string {
+function extractText(html: string) {
   const lines: string[] = []
   let skippedTag: string | undefined
+  let links = 0
   for (const [, slash, name = '', text] of html.matchAll(/<(\/?)([\w-]*)[^<>]*>?|([^<]+)/g)) {
     const tag = name.toLowerCase()
     if (skippedTag !== undefined) skippedTag = slash === '/' && tag === skippedTag ? undefined : skippedTag
     else if (text !== undefined) lines.push(text)
     else if (slash === '' && layoutTags.has(tag)) skippedTag = tag
+    else if (slash === '' && tag === 'a') links++
   }
-  return lines.join('\n')
+  return { text: lines.join('\n'), isMostlyLinks: 2 * links > lines.filter(each => /\S/.test(each)).length }
 }

@@ -45,8 +45,8 @@ export function isExposed({ baseline, phrases, own }: PrivateContent, stranger: 
   if (!isSuccess(stranger) || content === undefined || content.page === 'login') return false
   const shown = new Set(content.phrases)
   const shareShown = (list: readonly number[]): number => list.filter(each => shown.has(each)).length / list.length
-  // If no other page has revealed the layout, one missing phrase may be the whole content.
-  const isLayoutUnknown = pageOf(baseline) !== undefined && own.length === phrases.length
+  // If no other page has revealed the layout, the links may be a menu, and one missing phrase the whole content.
+  const isLayoutUnknown = baseline.old[0]?.content?.isMostlyLinks === true && own.length === phrases.length
   return shareShown(own) >= (isLayoutUnknown ? 1 : 0.9) && shareShown(phrases) > 0.5
 }
 
