@@ -12,6 +12,8 @@ test('R28: a release that loses rows stops without traffic, until it declares th
   expect(await author.fail(1, 'peer rehearse')).toContain(loss)
   expect(await http(peer, '/comments', {})).toBe(1204)
 
-  await author.succeed(`${toRelease(cascade)} --drops comments`)
+  const released = await author.succeed(`${toRelease(cascade)} --drops comments,drafts`)
+  expect(released).toContain('DROPS DATA: peers accept any loss in comments, drafts')
+  expect(released).toContain(`dropped data on purpose ${loss}`)
   expect(await http(peer, '/comments', {})).toBe(0)
 })

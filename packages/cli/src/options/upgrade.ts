@@ -51,9 +51,9 @@ export function addUpgradeOptions(command: Command): Command {
       parseHealth
     )
     .option(
-      '--drops <name>',
-      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with one beginning (stats_*); any other loss stops the release before its switch; may be repeated',
-      parseDrop
+      '--drops <names>',
+      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with one beginning (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
+      parseDrops
     )
     .duration(
       '--probation <duration>',
@@ -164,8 +164,8 @@ function parseSourceVersion(text: string): NamedSourceVersion {
   return { version: parseVersion(text.slice(0, at)), entry: text.slice(at + 1) }
 }
 
-function parseDrop(name: string, earlier: readonly string[] = []): string[] {
-  const drops = [...earlier, name]
+function parseDrops(names: string, earlier: readonly string[] = []): string[] {
+  const drops = [...earlier, ...names.split(',').map(each => each.trim())]
   const flaw = validateDrops(drops)
   if (flaw !== undefined) throw new InvalidArgumentError(`This name is not valid: ${flaw}.`)
   return drops

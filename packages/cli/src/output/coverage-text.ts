@@ -40,7 +40,7 @@ export async function summariseCoverage(
   const answers = new Map<string, Promise<Coverage | undefined>>()
   const lines = coverageStatements.map(async ({ kind, letter, result, words }): Promise<CoverageLine[]> => {
     const ids = select(letters => letters?.includes(letter) === true)
-    const example = ids.find(each => answers.has(each)) ?? ids[0]
+    const [example] = ids
     if (example === undefined) return []
     const line = (text: string) => [
       { kind, result, peers: ids.length, text: `${labels[result]}: ${namePeers(ids)} ${text}.` }
