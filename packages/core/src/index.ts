@@ -324,7 +324,7 @@ export {
   type DataCount,
   type Loss
 } from './health/data-count.js'
-export { lastCountOf, listDeclaredDrops } from './state/counts.js'
+export { findLastCount, listDeclaredDrops } from './state/counts.js'
 export {
   caughtBy,
   describeLeftOut,

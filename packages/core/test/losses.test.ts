@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import {
   isDeclaredLoss,
-  lastCountOf,
+  findLastCount,
   listDeclaredDrops,
   validateDrops,
   type ClassUpgrade,
@@ -62,7 +62,7 @@ describe('a loss (R28)', () => {
     expect([settle(), losesData(peer)]).toEqual([1, true])
     approve()
     expect(settle()).toBe(2)
-    expect(lastCountOf(peer.state)?.losses).toEqual([{ ...comments, acceptedBy: 'operator' }])
+    expect(findLastCount(peer.state)?.losses).toEqual([{ ...comments, acceptedBy: 'operator' }])
   })
 
   it('shows its name and numbers only with the output', () => {

@@ -3,7 +3,7 @@
 
 import { describe, expect, it } from 'vitest'
 import {
-  lastCountOf,
+  findLastCount,
   lastReplayOf,
   type ClassUpgrade,
   type DataCount,
@@ -161,5 +161,5 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
   peer.boot()
   simulation.run(() => isCaught(peer) || phaseOf(peer, 3) === 'committed')
   expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
-  expect(lastCountOf(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
+  expect(findLastCount(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
 })

@@ -11,7 +11,8 @@ import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { approvalText, countLines, replayLines } from '../output/status-text.js'
+import { countLines, replayLines } from '../output/rehearsal-text.js'
+import { approvalText } from '../output/status-text.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
   for (const add of [addPeerApprove, addPeerRehearse, addPeerRetire]) add(peer)

@@ -1,6 +1,5 @@
 import {
   channelOf,
-  describeLeftOut,
   durationWords,
   hasService,
   isDirect,
@@ -13,10 +12,6 @@ import {
   stateOf,
   toOneLine,
   type Phase,
-  describeCounted,
-  describeLoss,
-  type DataCount,
-  type Replay,
   type VersionState
 } from '@instar/core'
 import {
@@ -33,6 +28,7 @@ import {
 } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
+import { countLines, replayLines } from './rehearsal-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -450,52 +446,4 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
 
 function wrapped(line: string): string[] {
   return (toOneLine(line).match(/.{1,66}(?=\s|$)|.{66}/gu) ?? ['']).map(each => each.trim())
-}
-
-const differencesMax = 10
-
-/** Describes a replay: one line that begins with `label`, and below it one line for each difference. */
-export function replayLines(
-  label: string,
-  {
-    reads,
-    sampled = reads,
-    skipped,
-    differences,
-    isAccepted,
-    isOfEntries,
-    entries = isOfEntries ? reads : 0,
-    leftOut = []
-  }: Replay
-): string[] {
-  const gaps = leftOut.map(each => `${' '.repeat(label.length)}left out: ${describeLeftOut(each)}`)
-  const stored = `${entries} stored ${entries === 1 ? 'entry' : 'entries'}`
-  const none = entries > 0 ? `${stored} showed no difference, but no query` : 'nothing'
-  if (skipped !== undefined) return [`${label}${none} was replayed, because ${skipped}`, ...gaps]
-  const found = differences.length === 0 ? 'no difference' : `${plural(differences.length, 'difference')}:`
-  const mark = isAccepted ? ' (caught, and accepted)' : ' (caught)'
-  const lines = differences
-    .slice(0, differencesMax)
-    .map(each => `${each.route} ${each.words}${each.isCaught ? mark : ''}`)
-  if (differences.length > differencesMax) lines.push(`and ${differences.length - differencesMax} more (--json)`)
-  const subject = isOfEntries
-    ? stored
-    : `${reads} of ${plural(sampled, 'recent read')}${entries > 0 ? ` and ${stored}` : ''}`
-  return [`${label}${subject} showed ${found}`, ...lines.map(line => ' '.repeat(label.length) + line), ...gaps]
-}
-
-const lossMarks = { authors: 'declared by the authors', operator: 'approved' }
-
-/** Describes a count: one line that begins with `label`, and below it one line for each loss and each gap. */
-export function countLines(label: string, count: DataCount): string[] {
-  const { losses, gaps } = count
-  const lines = losses
-    .slice(0, differencesMax)
-    .map(each => `${describeLoss(each)} (${each.acceptedBy === undefined ? 'caught' : lossMarks[each.acceptedBy]})`)
-  if (losses.length > differencesMax) lines.push(`and ${losses.length - differencesMax} more (--json)`)
-  const found = losses.length === 0 ? 'no loss' : `${losses.length} ${losses.length === 1 ? 'loss' : 'losses'}:`
-  const hasResult = losses.length > 0 || Object.values(count.counted).some(Boolean)
-  const result = hasResult ? [`counted ${describeCounted(count)}, and found ${found}`] : []
-  const [first = 'there was no data to count', ...rest] = [...result, ...lines, ...gaps]
-  return [label + first, ...rest.map(line => ' '.repeat(label.length) + line)]
 }

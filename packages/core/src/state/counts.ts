@@ -62,7 +62,7 @@ export function approveLosses(turn: Turn, progress: VersionProgress): void {
 }
 
 /** Returns the count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
-export function lastCountOf(
+export function findLastCount(
   state: Readonly<PeerState>,
   version = findLastRelease(state)
 ): (DataCount & { readonly version: number }) | undefined {

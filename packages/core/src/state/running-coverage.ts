@@ -1,6 +1,6 @@
 import { noReplayReasons, toCoverage, type Coverage } from '../health/coverage.js'
 import { classAt } from '../version-log/version-log.js'
-import { lastCountOf } from './counts.js'
+import { findLastCount } from './counts.js'
 import { lastReplayOf, whyNoReplay } from './replays.js'
 import type { PeerState } from './state.js'
 
@@ -15,5 +15,5 @@ export function findRunningCoverage(state: Readonly<PeerState>): Coverage | unde
     skipped: whyNoReplay(state, running) ?? noReplayReasons.noQuery
   }
   const skipped = versions.get(running)?.rehearsal.passed?.skipped
-  return toCoverage(running, { skipped, replay, count: lastCountOf(state, running) })
+  return toCoverage(running, { skipped, replay, count: findLastCount(state, running) })
 }

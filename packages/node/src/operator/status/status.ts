@@ -2,7 +2,7 @@ import {
   defined,
   badVerdictOf,
   whyInconclusive,
-  lastCountOf,
+  findLastCount,
   lastReplayOf,
   untestedVersionOf,
   extraStepsOf,
@@ -141,7 +141,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
     ...defined({
       replay: lastReplayOf(state),
-      count: lastCountOf(state),
+      count: findLastCount(state),
       differences: state.announcedWithOutput?.differences
     }),
     ...defined({ coverage: state.announced?.coverage }),
