@@ -66,7 +66,10 @@ test(
     write(compose, 17)
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
     await runs(peer, 3)
-    expect((await peer.status()).count).toMatchObject({ counted: { tables: 1, rows: 1 }, gaps: [] })
+    expect((await peer.status()).count).toMatchObject({
+      counted: { tables: 1, rows: 1 },
+      gaps: [expect.stringContaining('no health check')]
+    })
     await author.succeed('restart')
     await expect.poll(() => query(look), patience).toMatch(/^kept\n17/)
     await peer.control.rollBack(3)

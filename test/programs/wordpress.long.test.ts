@@ -45,7 +45,11 @@ test(
     useImage('trixie')
     await run(`${release} --yes --stable 1h --no-wait`)
     await runs(2)
-    expect((await statusOf(server)).count).toMatchObject({ counted: { tables: 12 }, gaps: [], losses: [] })
+    expect((await statusOf(server)).count).toMatchObject({
+      counted: { tables: 12 },
+      gaps: [expect.stringContaining('no health check')],
+      losses: []
+    })
     await get('wp-admin/upgrade.php?step=1')
     expect(await get('state.php')).toMatch(/^6\.8\S* (58|6\d)\d+ Diary uploads:1 apache:0/)
     await run('instar halt 2 --local --yes')
