@@ -22,6 +22,7 @@ export {
   type StubOf,
   type TimersOf
 } from './contract/contract.js'
+export type { ClientOf, Watchable, WatchEvent, WatchOptions } from './contract/watch.js'
 export {
   del,
   get,
