@@ -18,6 +18,8 @@ export const defaultLimits = {
   commandsWaitingMax: 10_000,
   /** The maximum number of concurrent queries. Further queries get `Busy`. */
   queriesMax: 10_000,
+  /** The memory for the keys that watched queries have read. A query whose keys do not fit runs again after every write. */
+  watchedBytesMax: 64 * 1024 * 1024,
   /** The maximum number of concurrent flows. Further flows get `Busy`. */
   flowsMax: 1000,
   /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */

@@ -156,7 +156,13 @@ export class HostRuntime {
   call(request: CallRequest): Promise<Uint8Array> {
     const serving = this.#accepting()
     if (serving === undefined) return Promise.reject(upgrading('this host does not accept calls now'))
-    return this.#calls.run(serving, request)
+    if (request.watchId === undefined) return this.#calls.run(serving, request)
+    return serving.watched.run(request.watchId, request, tracked => this.#calls.run(serving, tracked))
+  }
+
+  /** Ends the reports on these runs of watched queries. */
+  forgetRuns(ids: readonly number[]): void {
+    this.#serving?.watched.forget(ids)
   }
 
   /**
@@ -227,6 +233,7 @@ export class HostRuntime {
   /** Replaces the members that new requests see. @param encoded a result of `encodeMembers` */
   setMembers(encoded: string): void {
     this.#members = new MemberList(encoded)
+    this.#serving?.watched.invalidateMembers()
     this.#followMembers()
   }
 

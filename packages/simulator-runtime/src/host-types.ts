@@ -6,6 +6,7 @@ import type { Deadlines } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { MemberList } from './members.js'
+import type { ReadSet } from './watch/read-set.js'
 import type { defaultLimits } from './default-limits.js'
 
 /** Everything that a host runtime gets from the process that contains it. */
@@ -64,6 +65,8 @@ export interface HostRuntimeInit {
    * earliest timer.
    */
   readonly onTimers?: (revisions: readonly number[]) => void
+  /** Reports the `watchId` of each query whose result may have changed. A report can precede the query's response. */
+  readonly onStale?: (ids: readonly number[]) => void
   readonly limits?: Partial<HostRuntimeLimits>
 }
 
@@ -187,6 +190,10 @@ export interface CallRequest {
   readonly http?: HttpExchange | undefined
   /** Present for a step of a flow, which sees the same members as the flow. */
   readonly members?: MemberList
+  /** Numbers a run of a watched query. The response is then an encoded `WatchedRun`. */
+  readonly watchId?: number | undefined
+  /** Records the reads of a watched query. The runtime sets it. */
+  readonly reads?: ReadSet
   /** Aborted when the caller stops waiting. */
   readonly signal: CallerSignal
 }

@@ -59,3 +59,5 @@ export {
 export { oldStates } from './state/size-of-state.js'
 export { spacesOf } from './state/spaces.js'
 export { askGrpcHealth, callUnary, sessionMegabytesMax, startGrpcSession } from './call/grpc-client.js'
+export { beginNewHistory } from './watch/history.js'
+export type { WatchedRun } from './watch/watched-queries.js'

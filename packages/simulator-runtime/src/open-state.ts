@@ -10,12 +10,14 @@ import { Store } from './state/store.js'
 import { Timers } from './timers/timers.js'
 import { TwinBuilds, type TwinBuildsInit } from './build/twin-builds.js'
 import { unmarkUnique } from './state/set-aside.js'
+import { WatchedQueries } from './watch/watched-queries.js'
 
 /** The open database of a host, and the parts that use it. */
 export interface OpenState extends Serving {
   readonly db: Database
   readonly builds: TwinBuilds
   readonly leftOvers: LeftOvers
+  readonly watched: WatchedQueries
 }
 
 /** What work on the state in the background needs. It runs between commands, never concurrently with a command. */
@@ -47,8 +49,22 @@ export async function createOpenState(
     log.warn({ err: explained }, 'the state can no longer be written')
     init.onBroken?.(explained)
   }
-  const store = new Store(db, { sync: plan.durability === 'disk', onBroken })
-  const simulations = new Simulations({ ...first, onFailed, onChange: () => leftOvers.changed() })
+  const store = new Store(db, {
+    sync: plan.durability === 'disk',
+    onBroken,
+    onStored: layer => watched.invalidateWritten(layer)
+  })
+  const onChange = (): void => {
+    leftOvers.changed()
+    watched.invalidateAll()
+  }
+  const simulations = new Simulations({ ...first, onFailed, onChange })
+  const watched: WatchedQueries = new WatchedQueries({
+    store,
+    simulations,
+    bytesMax: limits.watchedBytesMax,
+    onStale: init.onStale
+  })
   const builds = new TwinBuilds({
     ...{ ...building, store, simulations, directory, random },
     onFailed: failed => {
@@ -72,5 +88,5 @@ export async function createOpenState(
   const outbox = await Outbox.read({ ...init, store, limits, deadlines, meta: () => simulations.meta })
   const sessions = await Sessions.read(db, limits, meta.current)
   const timers = new Timers({ ...init, store, lane, meta: () => simulations.meta })
-  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers }
+  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched }
 }

@@ -165,6 +165,7 @@ export class ExternalCalls {
   async #callPeer(call: PeerCall): Promise<unknown> {
     this.#assertNotOver()
     assertMayCall(this.#init.kind, call)
+    this.#init.request.reads?.inputs.add('peers')
     this.#waiting++
     if (this.#stopReason !== undefined) this.#abort(this.#stopReason)
     try {

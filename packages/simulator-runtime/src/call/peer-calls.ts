@@ -150,7 +150,10 @@ export function peerCallFailed(
   return Object.assign(failed, { cause: error })
 }
 
-export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http'>
+export type ChainedRequest = Pick<
+  CallRequest,
+  'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http' | 'reads'
+>
 
 /** Returns the hop count and the trail of methods to attach to an outgoing call. The hop count stops call loops between peers. */
 function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail'> {

@@ -94,7 +94,7 @@ export class Query {
 
   constructor(init: QueryInit) {
     this.#init = init
-    this.#access = new QueryAccess(init.serving.store)
+    this.#access = new QueryAccess(init.serving.store, init.scope.request.reads)
     this.#scope = this.#newScope()
     void this.#run(init.facade, [])
   }

@@ -74,6 +74,7 @@ export class Scope implements RequestScope {
   }
 
   get caller(): string {
+    this.#init.request.reads?.inputs.add('caller')
     return this.#init.caller
   }
 
@@ -82,15 +83,18 @@ export class Scope implements RequestScope {
   }
 
   get members(): MemberList {
+    this.#init.request.reads?.inputs.add('members')
     return this.#init.members
   }
 
   get now(): number {
+    this.#init.request.reads?.inputs.add('time')
     return this.#init.moment.now
   }
 
   /** Created on first use, because most requests need no random values. */
   get randomStream(): RandomStream {
+    this.#init.request.reads?.inputs.add('random')
     const { moment } = this.#init
     if (this.#role.shadow === undefined) return (this.#randomStream ??= moment.createStream())
     const { listener, draws } = this.#role.shadow

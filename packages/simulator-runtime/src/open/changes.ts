@@ -23,6 +23,7 @@ import { rolledBack, upgraded, withoutExtensions } from './take-over.js'
 import { Layer } from '../state/layer.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
 import { prefixRange } from '../state/view.js'
+import { withNewHistory } from '../watch/history.js'
 import { BuildAccess } from '../build/build-access.js'
 
 /** The spaces that an upgrade builds: for the object, and for the simulation object of the old version. */
@@ -144,7 +145,8 @@ function* reverses(
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
     const lost = left.map(space => (setsAside && space === from.spaces.object ? asideSpaceOf(object) : space))
     const to = markUnique(back, lost, step.from)
-    const record = (): Promise<StoredMeta> => writeRecord(init, { className: plan.className, meta: to })
+    const record = (): Promise<StoredMeta> =>
+      writeRecord(init, { className: plan.className, meta: to }, withNewHistory())
     yield { from, to, step, made: { object, past: `${object}.none` }, record }
     now = to
   }
@@ -174,7 +176,7 @@ function returnOf(init: RecordInit, from: StateMeta): StateChange {
   const record = async (): Promise<StoredMeta> => {
     const undone = await undoneAnswers(init.db, before.current)
     undone.absorb(await undoneWork(init.db, meta))
-    return writeRecord(init, { className, meta: to }, undone)
+    return writeRecord(init, { className, meta: to }, withNewHistory(undone))
   }
   return { from, to, record }
 }

@@ -6,6 +6,7 @@ import { openDatabase } from '../state/database.js'
 import { keep, ownFieldsOf } from './kept-states.js'
 import { putMeta, readMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
+import { withNewHistory } from '../watch/history.js'
 
 /** The input of {@link restoreState}. */
 export interface RestoreInit {
@@ -58,7 +59,7 @@ export async function restoreState({
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
     const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)
     putMeta(layer, { className, meta: keep(marked, left, nowMs) })
-    await writeLayerSynced(db, layer)
+    await writeLayerSynced(db, withNewHistory(layer))
     return meta
   })
 }

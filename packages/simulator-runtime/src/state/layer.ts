@@ -23,7 +23,7 @@ export interface KeyRange {
   readonly upperInside: boolean
 }
 
-function contains(range: KeyRange, key: ByteKey): boolean {
+export function isInRange(range: KeyRange, key: ByteKey): boolean {
   if (key < range.lower || (key === range.lower && !range.lowerInside)) return false
   return key < range.upper || (key === range.upper && range.upperInside)
 }
@@ -39,7 +39,7 @@ export function entriesOf(
 ): Array<[key: ByteKey, value: Buffer | null]> {
   const merged = new Map<ByteKey, Buffer | null>()
   for (const layer of layers) {
-    for (const [key, value] of layer.entries) if (contains(range, key)) merged.set(key, value)
+    for (const [key, value] of layer.entries) if (isInRange(range, key)) merged.set(key, value)
   }
   const sorted = [...merged].sort(([a], [b]) => (a < b ? -1 : 1))
   return reverse ? sorted.reverse() : sorted

@@ -1,3 +1,4 @@
+import type { ReadSet } from '../watch/read-set.js'
 import type { Access, EntrySource } from './access.js'
 import { Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
 import { storedEntries, mergedEntries } from './merged-entries.js'
@@ -41,15 +42,18 @@ abstract class Revocable {
 export class QueryAccess extends Revocable implements Access {
   readonly #store: Store
   readonly #epoch: Epoch
+  readonly #reads: ReadSet | undefined
 
-  constructor(store: Store) {
+  constructor(store: Store, reads?: ReadSet) {
     super()
+    this.#reads = reads
     this.#store = store
     this.#epoch = store.acquire()
   }
 
   read(key: ByteKey): Buffer | undefined {
     this.assertOpen()
+    this.#reads?.keys.add(key)
     const snapshot = this.#epoch.snapshot
     return this.#store.db.getSync(toBytes(key), snapshot === undefined ? {} : { snapshot })
   }
@@ -61,7 +65,8 @@ export class QueryAccess extends Revocable implements Access {
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
     this.assertOpen()
-    return this.guarded(storedEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot }))
+    const source = storedEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot })
+    return this.guarded(this.#reads?.trackScan(source, range, reverse) ?? source)
   }
 
   /** Call this once, when the query ends. */

@@ -1,10 +1,13 @@
 import type { StateMeta, StateSpaces } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { toBytes, type ByteKey } from './layer.js'
-import { afterPrefix } from './view.js'
+import { afterPrefix, prefixRange } from './view.js'
 
 const dataPrefix: ByteKey = 'd!'
 const deletedAtOnce = 500
+
+/** The keys of all states. Sessions, timers and the outbox lie outside. */
+export const allStates = prefixRange(dataPrefix)
 
 export function prefixOf(space: string): ByteKey {
   return `${dataPrefix}${space}!`

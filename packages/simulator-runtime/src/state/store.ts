@@ -14,6 +14,8 @@ export interface Epoch {
 interface StoreOptions {
   readonly sync: boolean
   readonly onBroken: (error: unknown) => void
+  /** Gets each batch when it has its durability, and queries can see it. */
+  readonly onStored?: (layer: Layer) => void
 }
 
 interface Waiter {
@@ -177,6 +179,7 @@ export class Store {
         if (epoch.readers === 0) closeSnapshot(epoch)
         if (this.#pendingWaiters.length > 0) this.#flush()
         for (const waiter of waiters) waiter.done()
+        this.#options.onStored?.(layer)
         this.#notifyIdle()
       },
       (error: unknown) => {

@@ -75,6 +75,7 @@ export interface TestObjectInit {
       | 'onBuilding'
       | 'openState'
       | 'onTimers'
+      | 'onStale'
       | 'deadlines'
     >
   >

@@ -1,0 +1,97 @@
+import { IntervalTree } from '@flatten-js/interval-tree'
+import { isInRange, type ByteKey, type KeyRange } from '../state/layer.js'
+import { allStates } from '../state/spaces.js'
+
+/** The keys and ranges that one run of a query has read. */
+export interface StateReads {
+  readonly keys: ReadonlySet<ByteKey>
+  readonly ranges: readonly KeyRange[]
+}
+
+interface RangeReaders {
+  readonly range: KeyRange
+  readonly ids: Set<number>
+}
+
+/** The approximate memory of an entry, without its keys. */
+const entryBytes = 256
+/** One run may take this part of the index. */
+const shareMax = 1 / 64
+
+/** Finds the runs that have read a key, in logarithmic time. */
+export class ReadIndex {
+  readonly #bytesMax: number
+  readonly #runs = new Map<number, StateReads>()
+  readonly #byKey = new Map<ByteKey, Set<number>>()
+  readonly #byRange = new Map<string, RangeReaders>()
+  readonly #tree = new IntervalTree<RangeReaders>()
+  #bytes = 0
+
+  /** @param bytesMax bounds the memory. A run whose reads do not fit counts as a reader of all keys. */
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax
+  }
+
+  ids(): Iterable<number> {
+    return this.#runs.keys()
+  }
+
+  get isEmpty(): boolean {
+    return this.#runs.size === 0
+  }
+
+  add(id: number, exact: StateReads): void {
+    this.delete(id)
+    const fits = estimateBytes(exact) <= Math.min(this.#bytesMax * shareMax, this.#bytesMax - this.#bytes)
+    const reads = fits ? exact : { keys: new Set<ByteKey>(), ranges: [allStates] }
+    this.#runs.set(id, reads)
+    this.#bytes += estimateBytes(reads)
+    for (const key of reads.keys) this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<number>()).add(id))
+    for (const range of reads.ranges) (this.#byRange.get(toName(range)) ?? this.#addRange(range)).ids.add(id)
+  }
+
+  delete(id: number): void {
+    const reads = this.#runs.get(id)
+    if (reads === undefined) return
+    this.#runs.delete(id)
+    this.#bytes -= estimateBytes(reads)
+    for (const key of reads.keys) {
+      const ids = this.#byKey.get(key)
+      ids?.delete(id)
+      if (ids?.size === 0) this.#byKey.delete(key)
+    }
+    for (const name of reads.ranges.map(toName)) {
+      const readers = this.#byRange.get(name)
+      readers?.ids.delete(id)
+      if (readers?.ids.size !== 0) continue
+      this.#byRange.delete(name)
+      this.#tree.remove([readers.range.lower, readers.range.upper], readers)
+    }
+  }
+
+  /** Returns the ids of the runs that have read this key, or a range around it. An id can occur twice. */
+  findReaders(key: ByteKey): number[] {
+    const found = [...(this.#byKey.get(key) ?? [])]
+    // The tree has only closed intervals.
+    for (const { range, ids } of this.#tree.search([key, key])) if (isInRange(range, key)) found.push(...ids)
+    return found
+  }
+
+  #addRange(range: KeyRange): RangeReaders {
+    const readers = { range, ids: new Set<number>() }
+    this.#byRange.set(toName(range), readers)
+    this.#tree.insert([range.lower, range.upper], readers)
+    return readers
+  }
+}
+
+function toName({ lower, lowerInside, upper, upperInside }: KeyRange): string {
+  return JSON.stringify([lower, lowerInside, upper, upperInside])
+}
+
+function estimateBytes({ keys, ranges }: StateReads): number {
+  let bytes = 0
+  for (const key of keys) bytes += entryBytes + key.length
+  for (const { lower, upper } of ranges) bytes += 2 * (entryBytes + lower.length + upper.length)
+  return bytes
+}
