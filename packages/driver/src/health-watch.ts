@@ -97,9 +97,10 @@ export class HealthWatch {
   windowOf({
     revision,
     method,
-    isProbe
-  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe'>): CallWindow | undefined {
-    if (isProbe === true || isBuiltInMethod(method)) return undefined
+    isProbe,
+    isUnjudged
+  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe' | 'isUnjudged'>): CallWindow | undefined {
+    if (isProbe === true || isUnjudged === true || isBuiltInMethod(method)) return undefined
     return (revision > this.#revision ? this.#simulated.get(revision) : this.#runningAfterWait())?.incoming
   }
 

@@ -65,6 +65,14 @@ export function assertCallInScope(
   if (method?.http !== undefined) assertUnambiguous(token, requestOf(method.http, args), contract, method)
 }
 
+/** Returns the refusal if a token does not allow a subscription. The host refuses to watch any method but a query. */
+export function checkWatchScope(
+  token: Token,
+  { className, method }: Pick<CallHeader, 'className' | 'method'>
+): CallError | undefined {
+  return (token.class ?? className) === className && allows(token, method, true) ? undefined : outOfScope(token)
+}
+
 function requestOf(route: NonNullable<RoutedMethod['http']>, args: Uint8Array): Request {
   try {
     const [argument] = decodeValue(args) as readonly object[]

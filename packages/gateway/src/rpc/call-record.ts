@@ -82,7 +82,12 @@ export class CallRecord {
     const outcomes = this.#outcomesOf(record, method)
     outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1)
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
-    if (answers.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method)) this.#addUse(version, record, caller)
+    if (answers.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method)) this.#addUse(version, record, caller, 1)
+  }
+
+  /** Records that a caller uses a version without a call, as an open subscription does. */
+  addUse(caller: string, version: number): void {
+    this.#addUse(version, this.#recordOf(version), caller, 0)
   }
 
   /** Yields the number of calls for each version, method and outcome. */
@@ -129,13 +134,13 @@ export class CallRecord {
     return outcomes
   }
 
-  #addUse(version: number, record: VersionRecord, peer: string): void {
+  #addUse(version: number, record: VersionRecord, peer: string, calls: number): void {
     if (record.lastCaller?.peer !== peer) {
       record.lastCaller = record.callers.get(peer) ?? { peer, lastMs: 0, calls: 0 }
       setNewest(record.callers, peer, record.lastCaller, callersMax)
     }
     record.lastCaller.lastMs = this.#init.wallMs()
-    record.lastCaller.calls++
+    record.lastCaller.calls += calls
     const nowMs = this.#init.monoMs()
     if (nowMs - record.useReportedMs < useSpanMs) return
     record.useReportedMs = nowMs

@@ -110,7 +110,11 @@ export type Routing =
  *
  * @param retryAfterMs - when to retry if this peer does not serve the version yet
  */
-export function routeCall(header: CallHeader, routes: Routes, retryAfterMs: number): Routing {
+export function routeCall(
+  header: Pick<CallHeader, 'version' | 'chainId' | 'className'>,
+  routes: Routes,
+  retryAfterMs: number
+): Routing {
   const { version } = header
   const { divergedAt } = routes
   if (divergedAt !== undefined && version >= divergedAt) {

@@ -18,6 +18,8 @@ import {
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { Access } from '../access/access.js'
+import type { Subscribe } from '../watch/subscription.js'
+import { Subscriptions, type SubscriptionsInit } from '../watch/subscriptions.js'
 import { CallRecord, type CallRecordInit } from './call-record.js'
 import { Outgoing, type CallOut, type OutgoingInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
@@ -26,7 +28,10 @@ import { createRouter, type Router, type RouterInit } from './router.js'
 export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
 
 export interface RpcInit
-  extends Omit<RouterInit, 'record'>, Omit<OutgoingInit, 'self' | 'pool' | 'router'>, Pick<CallRecordInit, 'onUse'> {
+  extends
+    Omit<RouterInit & SubscriptionsInit, 'record'>,
+    Omit<OutgoingInit, 'self' | 'pool' | 'router'>,
+    Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
@@ -55,6 +60,8 @@ export class Rpc {
   readonly received: CallRecord
   /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
+  readonly subscriptions: Subscriptions
+  readonly subscribe: Subscribe
   readonly counters: Readonly<RetryCounters>
   readonly #init: RpcInit
   readonly #quotas: CallerQuotas
@@ -78,6 +85,8 @@ export class Rpc {
       wallMs: () => Date.now()
     })
     this.router = createRouter({ ...init, record: this.received })
+    this.subscriptions = new Subscriptions({ ...init, record: this.received })
+    this.subscribe = this.subscriptions.subscribe
     this.#pool = new ChannelPool({
       open: async (peer, signal) =>
         this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
@@ -101,6 +110,7 @@ export class Rpc {
   /** Closes all connections for calls. Running calls get a short time to finish. */
   async stop(): Promise<void> {
     clearTimeout(this.#helloTimer)
+    this.subscriptions.stop()
     await this.#pool.close()
   }
 

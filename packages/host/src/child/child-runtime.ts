@@ -73,6 +73,7 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members
     onUnreadable: cause => emit('unreadable', cause),
     onCallEnded: tallyCalls(tally => emit('callsEnded', tally)),
     onTimers: revisions => emit('timers', revisions),
+    onStale: ids => emit('stale', ids),
     onBuilt: revision => emit('built', revision),
     onBuilding: progress => {
       if (isDue('building')) emit('building', progress)

@@ -158,6 +158,7 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
     caller,
     hops,
     trail,
+    watchId: header.watchId,
     args: body,
     signal
   }
@@ -356,6 +357,7 @@ process.on(
         members = encoded
         runtime?.setMembers(encoded)
       },
+      forgetRuns: ids => runtime?.forgetRuns(ids),
       takeDueTimers: asked => served(runtime?.timers()).takeDue(...asked),
       listTimers: countMax => served(runtime?.timers()).list(countMax),
       clearTimers: selection => served(runtime?.timers()).clear(selection),

@@ -73,6 +73,8 @@ export interface HostRequests {
   keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
   /** Replaces the list behind `ctx.members` by this result of `encodeMembers`. The state need not be open. */
   setMembers: Request<string, void>
+  /** Ends the reports on these runs of watched queries. */
+  forgetRuns: Request<readonly number[], void>
   /** These three requests are the methods of `TimerControl`. They fail with `Stopped` if the host accepts no calls. */
   takeDueTimers: Request<Parameters<TimerControl['takeDue']>, DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
@@ -100,6 +102,8 @@ export interface HostEvents {
   simulationFailed: SimulationFailed
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
+  /** The results of these runs of watched queries are stale. */
+  stale: readonly number[]
   /** Outgoing calls have ended (§15). */
   callsEnded: OutgoingTally
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */

@@ -39,6 +39,8 @@ export interface SharedHostInit extends Pick<
   readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
+  /** Gets the runs of watched queries whose results are stale. After a switch, these are `all`. */
+  readonly onStale?: ((ids: readonly number[] | 'all') => void) | undefined
   /** Gets the event `exception` without secrets. Its shape is unchecked. */
   readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */

@@ -193,6 +193,8 @@ export class HostManager {
       return await done
     } finally {
       this.#runningSwitch = undefined
+      // Wait until the engine has the result, so that the reruns get the new routes and count for the new version.
+      setImmediate(() => this.#init.onStale?.('all'))
     }
   }
 
@@ -235,6 +237,11 @@ export class HostManager {
   /** Passes the current members on to the host. */
   membersChanged(): void {
     this.#serving?.host.sendMembers()
+  }
+
+  /** Ends the reports on these runs of watched queries. */
+  forgetRuns(ids: readonly number[]): void {
+    this.#serving?.host.forgetRuns(ids)
   }
 
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */

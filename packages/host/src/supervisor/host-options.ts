@@ -73,6 +73,7 @@ export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: 
     members: init.members,
     inspectPort: init.dev?.inspectPort,
     onCall: (header, body, { signal }) => init.outgoing(toOutgoingCall(header, body, signal)),
+    onStale: init.onStale,
     onException: init.onException,
     onUnreadable: cause => init.onUnreadable?.(currentPlan(), cause),
     onCallsEnded: tally => init.health?.callsEnded(currentPlan().plan, tally),

@@ -233,6 +233,11 @@ export class HostProcess {
     this.#control.ask('setMembers', members, { task: 'take the members', timeoutMs: anyMs }).catch(() => undefined)
   }
 
+  forgetRuns(ids: readonly number[]): void {
+    // The request fails only if the process has ended, and with it all its runs.
+    this.#control.ask('forgetRuns', ids, { task: 'forget queries', timeoutMs: anyMs }).catch(() => undefined)
+  }
+
   giveUp(): void {
     if (this.#preparedRevision !== undefined) this.building.delete(this.#preparedRevision)
     // Ignore errors. If the process has exited, the new state that it was building is already lost.
@@ -360,6 +365,7 @@ export class HostProcess {
         simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
         unreadable: cause => init.onUnreadable?.(redact(cause)),
         callsEnded: tally => init.onCallsEnded?.(redact(tally)),
+        stale: ids => init.onStale?.(Array.isArray(ids) ? ids : []),
         timers: revisions => init.onTimers?.(revisions),
         exception: report => {
           init.onException?.(redact(report), this.#plan)

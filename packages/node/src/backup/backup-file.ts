@@ -26,7 +26,7 @@ import {
   syncTree,
   type BackedUpFolder
 } from '@instar/program'
-import { markRestoredCalls, readStateMeta } from '@instar/simulator-runtime/host'
+import { beginNewHistory, markRestoredCalls, readStateMeta } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { readStoredStops } from '../engine/stored-stops.js'
 import { packFolder, unpackFolder, type AsOwner } from './archive.js'
@@ -100,6 +100,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     await assertReplaceable(paths.state, index.dataFolder)
     for (const each of index.volumes ?? []) await assertReplaceable(directoryOf(paths, each), each)
     await settleQueuedCalls(unpacked, index, init)
+    await beginNewHistory(unpacked.state)
     if (!(await init.confirm(index))) return { ...index, restored: false }
     await closing(await openDataDirectory(unpacked.root, init), async restored => {
       if (old !== undefined) await keepNewer(old, restored)

@@ -26,6 +26,8 @@ interface Events {
   readonly fault: [fault: Omit<Fault, 'count' | 'lastWallMs'>]
   /** The host reports which contract revisions have timers. */
   readonly timers: [revisions: readonly number[]]
+  /** The results of these runs of watched queries are stale. */
+  readonly stale: [runs: readonly number[] | 'all']
   readonly stage: [version: number | undefined, detail: StageDetail]
   /** Reports how long calls were paused during a host switch. */
   readonly pause: [version: number | undefined, pauseMs: number]

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import { defined, floorOf, isAdmittedPeer, type CodeRef, type HostPlan, bundlesOfVersion, toReason } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import { StateTables, type Driver, type ServiceExit, HealthWatch, LoadWatch } from '@instar/driver'
@@ -7,6 +8,7 @@ import { StateSize } from '../storage/state-size.js'
 import { checkProgram } from '@instar/program'
 import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
+import { bootId } from '@instar/sandbox'
 import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
 import { DataWatch } from '../storage/data-watch.js'
@@ -130,6 +132,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     },
     onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) }),
     onTimers: revisions => events.emit('timers', revisions),
+    onStale: runs => events.emit('stale', runs),
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
@@ -237,6 +240,10 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     versionLog: () => engine.state.log,
     servedBy: peer => engine.state.roster.get(peer)?.announcement.served,
     host: driver,
+    plan: () => driver.lastServed()?.plan,
+    forgetRuns: runs => host.forgetRuns(runs),
+    // Only Linux has a boot id. Elsewhere, each start of the peer may follow a power cut.
+    bootId: bootId() || randomUUID(),
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
@@ -252,6 +259,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     now: monoMs,
     log
   })
+  events.on('stale', runs => rpc.subscriptions.invalidate(runs))
   events.on('certificateChanged', () => rpc.sendHello())
   // A client may have connected before its token was known here.
   trust.onChange(({ role }) => {

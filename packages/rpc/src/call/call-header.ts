@@ -9,6 +9,7 @@ import { isUtf8 } from 'node:buffer'
  * length-prefixed string. The flags encode `isRepeat`, and say which of these optional parts follow, in this order:
  * - `16 bytes session | u48 seq | u48 done below`
  * - `u32 revision | u8 n, caller`
+ * - `u48 watch id`
  * - `u8 hops | u8 n, trail`
  * - `u8 kind | u8 n, peer`
  */
@@ -34,6 +35,8 @@ export interface CallHeader {
   readonly revision?: number
   /** The caller's peer id. Set only in calls from a peer process to its host process. */
   readonly caller?: string
+  /** Numbers a run of a watched query. Set only in calls from a peer process to its host process. */
+  readonly watchId?: number
   /** The id of the destination peer. Set only in outgoing calls that a host process passes to its peer process. */
   readonly peer?: string
   /** The kind of the method in the caller's contract. Present if and only if `peer` is present. */
@@ -55,8 +58,9 @@ const flagHost = 2
 const flagHops = 4
 const flagRepeat = 8
 const flagOutgoing = 16
+const flagWatch = 64
 /** Flags for the header fields that are allowed only between a peer process and its host process. */
-const flagsLocal = flagHost | flagOutgoing
+const flagsLocal = flagHost | flagOutgoing | flagWatch
 const flagsPublic = flagSession | flagHops | flagRepeat
 const uint32Max = 0xffffffff
 const uint48Max = 2 ** 48 - 1
@@ -155,6 +159,10 @@ export function writeCallHeader(target: Buffer, start: number, header: CallHeade
     writeUint32(target, at, inRange(header.revision ?? 0, 0, uint32Max, 'revision'))
     at = writeText(target, at + 4, caller ?? '', fields.caller)
   }
+  if (header.watchId !== undefined) {
+    target[start] |= flagWatch
+    at = target.writeUIntBE(inRange(header.watchId, 0, uint48Max, 'watchId'), at, 6)
+  }
   if (hops > 0) {
     target[at] = inRange(hops, 1, 255, 'hops')
     if (Buffer.byteLength(trail) > trailBytesMax) throw new RangeError('the trail of a call is too long')
@@ -216,6 +224,11 @@ export function decodeCallHeader(source: Uint8Array, isLocal: boolean): Verdict<
     header.revision = readUint32(source, at)
     header.caller = caller
     at += 5 + (source[at + 4] as number)
+  }
+  if ((flags & flagWatch) !== 0) {
+    if (source.byteLength < at + 6) return malformed('watch id cut short')
+    header.watchId = readUint48(source, at)
+    at += 6
   }
   if ((flags & flagHops) !== 0) {
     const trail = source.byteLength < at + 2 ? undefined : readText(source, at + 1, fields.trail)

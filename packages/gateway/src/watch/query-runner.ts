@@ -1,0 +1,107 @@
+import { hash } from 'node:crypto'
+import { CallError, isHttpCaller, toCallError, toProvisional } from '@instar/core'
+import type { Served } from '@instar/driver'
+import { fromEnvelope, toEnvelope } from '@instar/host'
+import type { Cancellation } from '@instar/rpc'
+import { decodeValue } from '@instar/simulator-runtime/codec'
+import type { WatchedRun } from '@instar/simulator-runtime/host'
+import { checkWatchScope } from '../access/scope.js'
+import { routeCall, type RouterInit, type Routing } from '../rpc/router.js'
+import type { Run } from './subscriber.js'
+import type { WatchRequest } from './subscription.js'
+
+export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
+  /** Returns the plan that the service runs, or has run last. */
+  readonly plan?: () => Served['plan'] | undefined
+  /** Changes whenever the machine may have lost writes that were not synced. */
+  readonly bootId?: string
+}
+
+const rerunMs = 30_000
+const notYetRetryAfterMs = 200
+/** After a switch, this many reruns of each method count for the version's health. More would swamp the calls of its users. */
+const judgedRerunsMax = 10
+
+/** Sends the runs of watched queries to the host. A first run counts as an ordinary call, and a rerun does not. */
+export class QueryRunner {
+  readonly #init: QueryRunnerInit
+  readonly #bootMark: string
+  readonly #judgedReruns = new Map<string, number>()
+
+  constructor(init: QueryRunnerInit) {
+    this.#init = init
+    this.#bootMark = hash('sha256', init.bootId ?? '', 'base64url').slice(0, 8)
+  }
+
+  route({ header }: WatchRequest): Routing {
+    return routeCall(header, this.#init.routes(), notYetRetryAfterMs)
+  }
+
+  /** Returns the refusal if the caller may not call the query now. */
+  checkAccess(request: WatchRequest): CallError | undefined {
+    const token = request.authorize()
+    return token === undefined || token instanceof CallError ? token : checkWatchScope(token, request.header)
+  }
+
+  /** Lets the next reruns count for the health of the new code. */
+  noteSwitch(): void {
+    this.#judgedReruns.clear()
+  }
+
+  /** Never rejects. An error has `retryAfterMs` if a rollback or an upgrade can end it. */
+  async run(number: number, request: WatchRequest, isRerun: boolean, signal: Cancellation): Promise<Run | CallError> {
+    const before = this.route(request)
+    const outcome =
+      'refusal' in before
+        ? before.refusal
+        : await this.#call({ number, revision: before.revision, isRerun }, request, signal).catch((thrown: unknown) => {
+            // The call may have waited for a switch that has retired its version.
+            const after = this.route(request)
+            if ('refusal' in after) return after.refusal
+            const error = toCallError(thrown, 'the host failed: ')
+            return (before.isProvisional ?? after.isProvisional) && (isRerun || error.code === 'OutOfContract')
+              ? toProvisional(error)
+              : error
+          })
+    if (!isRerun)
+      this.#init.record.add(request.caller, request.header, outcome instanceof CallError ? outcome.code : 'ok')
+    return outcome
+  }
+
+  async #call(
+    { number, revision, isRerun }: { number: number; revision: number; isRerun: boolean },
+    { caller, header: { version, className, method, remainingMs }, headers = [], args }: WatchRequest,
+    signal: Cancellation
+  ): Promise<Run> {
+    const { host, plan } = this.#init
+    if (plan?.()?.object.program !== undefined)
+      throw new CallError('Disallowed', { message: `${className} is a program, and only a class can be watched` })
+    const header = {
+      ...{ version, className, method, revision, caller, seq: 0, doneBelow: 0, watchId: number },
+      remainingMs: isRerun ? rerunMs : remainingMs,
+      isUnjudged: isRerun && !this.#takeJudged(`${method}/${revision}`)
+    }
+    const response = isHttpCaller(caller)
+      ? fromEnvelope(await host.call(header, toEnvelope('GET', headers, args), signal))[2]
+      : await host.call(header, args, signal)
+    const { history, ...run } = toWatchedRun(response)
+    // A power cut takes a state back that is not synced.
+    const id = plan?.()?.durability === 'disk' ? history : history + this.#bootMark
+    return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
+  }
+
+  #takeJudged(route: string): boolean {
+    const count = this.#judgedReruns.get(route) ?? 0
+    this.#judgedReruns.set(route, count + 1)
+    return count < judgedRerunsMax
+  }
+}
+
+/** Validates the response, because the author's code runs in the host. */
+function toWatchedRun(response: Uint8Array): WatchedRun {
+  const { bytes, history, headers, inputs } = decodeValue(response) as WatchedRun
+  const areTexts = (list: unknown): boolean => Array.isArray(list) && list.every(each => typeof each === 'string')
+  if (bytes instanceof Uint8Array && [headers, inputs, [history]].every(areTexts) && /^[\w-]{1,32}$/.test(history))
+    return { bytes, history, headers, inputs }
+  throw new TypeError('its response to a watched query is malformed')
+}

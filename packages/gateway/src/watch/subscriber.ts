@@ -1,0 +1,133 @@
+import { hash, randomUUID } from 'node:crypto'
+import { CallError, shownCaller } from '@instar/core'
+import type { WatchedRun } from '@instar/simulator-runtime/host'
+import type { Quota } from '../http/quota.js'
+import type { Delivery, Subscription, WatchRequest, WatchResult } from './subscription.js'
+
+/** A finished run of a watched query. */
+export interface Run extends WatchResult, Pick<WatchedRun, 'headers' | 'inputs'> {
+  /** A later run has a higher number, and has seen a state that is at least as new. */
+  readonly number: number
+  /** Equal for equal values of the same history. */
+  readonly digest: string
+}
+
+/** What the subscribers of a peer share. */
+export interface SubscriberInit {
+  readonly count: Quota
+  readonly memory: Quota
+  /** Returns the refusal if the caller may not call the query now. */
+  readonly checkAccess: (request: WatchRequest) => CallError | undefined
+  readonly onEnd: (subscriber: Subscriber) => void
+}
+
+/** One caller's end of a subscription: its newest delivery, its access and its share of the limits. */
+export class Subscriber implements Subscription {
+  readonly request: WatchRequest
+  /** The sharing key of a subscriber that shares no run. */
+  readonly ownKey = randomUUID()
+  readonly #init: SubscriberInit
+  readonly #onReady: () => void
+  readonly #query: string
+  #next: Run | CallError | undefined
+  #offered: Pick<Run, 'number' | 'digest'> | undefined
+  #takenId: string | undefined
+  #takenDigest: string | undefined
+  #heldBytes = 0
+  #isEnded = false
+
+  constructor(request: WatchRequest, onReady: () => void, init: SubscriberInit) {
+    const { version, chainId, className, method } = request.header
+    // The arguments can be a part of a much larger buffer.
+    this.request = { ...request, args: new Uint8Array(request.args) }
+    this.#init = init
+    this.#onReady = onReady
+    this.#query = JSON.stringify([version, chainId, className, method, hash('sha256', request.args, 'base64')])
+    this.#takenId = request.lastEventId
+  }
+
+  get hasResult(): boolean {
+    return this.#offered !== undefined
+  }
+
+  get isEnded(): boolean {
+    return this.#isEnded
+  }
+
+  /** Takes the subscription's share of the limits. Returns the refusal if it exceeds one, or if the caller has no access. */
+  reserve(): CallError | undefined {
+    const { count, checkAccess } = this.#init
+    count.add(this.request.account, 1)
+    return checkAccess(this.request) ?? count.refusal(this.request.account) ?? this.#hold(0)
+  }
+
+  /** Returns a key that is equal for the subscribers that this run could not have told apart. */
+  toSharingKey({ headers, inputs }: Run): string {
+    if (inputs.includes('random')) return this.ownKey
+    const { caller, headers: list = [] } = this.request
+    const values = headers.map(name => list.filter((_, at) => at % 2 === 1 && list[at - 1]?.toLowerCase() === name))
+    return this.#query + JSON.stringify([inputs.includes('caller') && shownCaller(caller), headers, values])
+  }
+
+  /** Replaces the next delivery, unless the subscriber has this result or a newer one. */
+  offer(run: Run): void {
+    const before = this.#offered
+    if (this.#isEnded || run.number < (before?.number ?? 0)) return
+    this.#offered = { number: run.number, digest: run.digest }
+    if (run.digest === before?.digest) return
+    const refusal = this.#hold(run.bytes.byteLength)
+    if (refusal === undefined) this.#setNext(run)
+    else this.fail(refusal)
+  }
+
+  fail(error: CallError): void {
+    if (this.#isEnded) return
+    this.#end()
+    this.#setNext(error)
+  }
+
+  take(): Delivery | CallError | undefined {
+    const next = this.#next
+    this.#next = undefined
+    if (next === undefined || next instanceof CallError) return next
+    const refusal = this.#init.checkAccess(this.request)
+    if (refusal !== undefined) {
+      this.#end()
+      return refusal
+    }
+    // The value has changed and changed back while the subscriber was busy.
+    if (next.digest === this.#takenDigest) return undefined
+    const isReset = this.#takenId !== undefined && this.#takenId !== next.id
+    this.#takenId = next.id
+    this.#takenDigest = next.digest
+    return { result: next, isReset }
+  }
+
+  close(): void {
+    this.#next = undefined
+    if (!this.#isEnded) this.#end()
+  }
+
+  #setNext(next: Run | CallError): void {
+    const isNotified = this.#next !== undefined
+    this.#next = next
+    if (!isNotified) this.#onReady()
+  }
+
+  /** Counts a result until the next one, because it can stay in the send buffer for that long. */
+  #hold(resultBytes: number): CallError | undefined {
+    const { account, args } = this.request
+    const bytes = args.byteLength + resultBytes
+    this.#init.memory.add(account, bytes - this.#heldBytes)
+    this.#heldBytes = bytes
+    return this.#init.memory.refusal(account)
+  }
+
+  #end(): void {
+    const { count, memory, onEnd } = this.#init
+    this.#isEnded = true
+    count.add(this.request.account, -1)
+    memory.add(this.request.account, -this.#heldBytes)
+    onEnd(this)
+  }
+}

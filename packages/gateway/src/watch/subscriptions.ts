@@ -1,0 +1,241 @@
+// Keeps the subscriptions of a peer. They live here, and not in the host, so they outlast each upgrade, rollback and crash of the service.
+//
+// A new subscriber runs its query alone. The run shows which headers the query reads, and whether it reads the caller. The subscriber then
+// joins the *group* of those that the query cannot tell apart. When the host reports that a group's result is stale, the query runs once,
+// with the request of the group's first member. If that run reads other headers than before, the group is divided anew before any delivery.
+
+import { backoffMs, CallError, isRetryable } from '@instar/core'
+import { Quota } from '../http/quota.js'
+import { QueryRunner, type QueryRunnerInit } from './query-runner.js'
+import { RerunQueue } from './rerun-queue.js'
+import { Subscriber, type Run, type SubscriberInit } from './subscriber.js'
+import type { Subscribe } from './subscription.js'
+
+export interface SubscriptionsInit extends QueryRunnerInit {
+  /** Lets the host forget what these runs have read. */
+  readonly forgetRuns?: (numbers: readonly number[]) => void
+  readonly watchLimits?: Partial<typeof defaultLimits>
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+}
+
+/** One caller can use half of each limit. */
+const defaultLimits = {
+  subscriptionsMax: 10_000,
+  /** The total size of all subscribers' arguments and newest results. */
+  memoryBytesMax: 512 * 1024 * 1024
+}
+
+const tickMs = 1000
+/** Each tick reruns this many queries that read the time, or as many as give each of them a turn within `timedTicksMax`. */
+const timedRerunsMin = 50
+const timedTicksMax = 30
+const backoff = { retryMinMs: 100, retryMaxMs: 5000 }
+
+interface Group {
+  readonly key: string
+  readonly method: string
+  readonly members: Set<Subscriber>
+  /** The number of the newest run, until its result is stale. */
+  current?: number | undefined
+  delivered?: Pick<Run, 'number' | 'digest'>
+  running?: AbortController | undefined
+  failures: number
+  retry?: NodeJS.Timeout
+}
+
+/** Reruns watched queries, and passes changed results to their subscribers. */
+export class Subscriptions {
+  readonly #init: SubscriptionsInit
+  readonly #runner: QueryRunner
+  readonly #queue: RerunQueue<Group>
+  readonly #shared: SubscriberInit
+  readonly #groups = new Map<string, Group>()
+  readonly #bySubscriber = new Map<Subscriber, Group>()
+  readonly #byRun = new Map<number, Group>()
+  /** The groups whose query reads the time, with the oldest result first. */
+  readonly #timed = new Set<Group>()
+  readonly #forgotten: number[] = []
+  #runCount = 0
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(init: SubscriptionsInit) {
+    const limits = { ...defaultLimits, ...init.watchLimits }
+    this.#init = init
+    this.#runner = new QueryRunner(init)
+    this.#queue = new RerunQueue(group => this.#run(group), init.now)
+    this.#shared = {
+      count: new Quota('subscriptions', limits.subscriptionsMax),
+      memory: new Quota('results of subscriptions in memory', limits.memoryBytesMax),
+      checkAccess: request => this.#runner.checkAccess(request),
+      onEnd: subscriber => this.#leave(subscriber)
+    }
+  }
+
+  readonly subscribe: Subscribe = (request, onReady) => {
+    const subscriber = new Subscriber(request, onReady, this.#shared)
+    const refusal = subscriber.reserve()
+    queueMicrotask(() => {
+      if (refusal !== undefined) subscriber.fail(refusal)
+      if (subscriber.isEnded) return
+      this.#timer ??= setInterval(() => this.#tick(), tickMs).unref()
+      void this.#run(this.#join(subscriber, subscriber.ownKey))
+    })
+    return subscriber
+  }
+
+  /** Returns the number of open subscriptions, and of their runs since the start. */
+  counts(): { readonly open: number; readonly runs: number } {
+    return { open: this.#bySubscriber.size, runs: this.#runCount }
+  }
+
+  /** Takes the host's report of stale runs. A switch makes `all` stale. */
+  invalidate(numbers: readonly number[] | 'all'): void {
+    if (numbers === 'all') {
+      this.#runner.noteSwitch()
+      for (const group of this.#groups.values()) this.#rerun(Object.assign(group, { failures: 0 }))
+      return
+    }
+    for (const number of numbers) {
+      const group = this.#byRun.get(number)
+      // The host has forgotten the run already.
+      this.#byRun.delete(number)
+      if (group !== undefined) this.#rerun(group)
+    }
+  }
+
+  /** Ends all subscriptions with an error after which clients reconnect. */
+  stop(): void {
+    const error = new CallError('Upgrading', { message: 'the peer is stopping', retryAfterMs: 1000 })
+    for (const subscriber of this.#bySubscriber.keys()) subscriber.fail(error)
+  }
+
+  #rerun(group: Group): void {
+    this.#expire(group)
+    // A run that is under way sees that it is no longer current.
+    if (group.running === undefined && group.members.size > 0) this.#queue.add(group.method, group)
+  }
+
+  async #run(group: Group): Promise<void> {
+    const [first] = group.members
+    if (first === undefined) return
+    const number = ++this.#runCount
+    this.#setCurrent(group, number)
+    group.running = new AbortController()
+    const outcome = await this.#runner.run(number, first.request, first.hasResult, group.running.signal)
+    group.running = undefined
+    const isStale = group.current !== number
+    if (outcome instanceof CallError) this.#handleError(group, first, outcome)
+    else if (first.toSharingKey(outcome) === group.key) this.#deliver(group, outcome, isStale)
+    else this.#divide(group, first, outcome, isStale)
+    if (!this.#byRun.has(number)) this.#forget(number)
+  }
+
+  #deliver(group: Group, run: Run, isStale: boolean): void {
+    group.failures = 0
+    group.delivered = { number: run.number, digest: run.digest }
+    if (isStale) this.#rerun(group)
+    else if (run.inputs.includes('time')) this.#timed.add(group)
+    for (const member of group.members) member.offer(run)
+  }
+
+  /** Moves each member to the group that fits the reads of this run. Only those that look like `first` get its result. */
+  #divide(old: Group, first: Subscriber, run: Run, isStale: boolean): void {
+    const key = first.toSharingKey(run)
+    const isNew = !this.#groups.has(key)
+    this.#byRun.delete(run.number)
+    const moved = [...old.members].map(member => ({ member, group: this.#join(member, member.toSharingKey(run)) }))
+    const alike = this.#groups.get(key)
+    for (const { group } of moved) if (group !== alike) this.#rerun(group)
+    if (alike === undefined) return
+    if (isNew) {
+      this.#setCurrent(alike, run.number)
+      return this.#deliver(alike, run, isStale)
+    }
+    // The group keeps no result, so members that have missed a newer one need another run.
+    const { number, digest } = alike.delivered ?? run
+    if (number > run.number && digest !== run.digest) this.#rerun(alike)
+    for (const { member, group } of moved) if (group === alike) member.offer(run)
+  }
+
+  #handleError(group: Group, first: Subscriber, error: CallError): void {
+    if (first.hasResult && isTransient(error)) {
+      this.#expire(group)
+      group.retry = setTimeout(() => this.#rerun(group), backoffMs(backoff, ++group.failures)).unref()
+      return
+    }
+    // An error does not show what the query has read, so it may quote the request of `first`. The other members need their own runs.
+    first.fail(error)
+    if (error.code !== 'OutOfContract') return this.#rerun(group)
+    // But a bug must not crash the host once for each member.
+    const message = `${group.method} has failed: the peer's operator finds the cause with instar why`
+    for (const member of group.members) member.fail(new CallError(error.code, { message }))
+  }
+
+  /** Notices what changes without a write: access, routes and the time. */
+  #tick(): void {
+    for (const subscriber of this.#bySubscriber.keys()) {
+      const refusal = this.#runner.checkAccess(subscriber.request)
+      if (refusal !== undefined) subscriber.fail(refusal)
+    }
+    for (const group of this.#groups.values()) {
+      const [first] = group.members
+      if (first?.hasResult !== true) continue
+      const { request } = first
+      if ('revision' in this.#runner.route(request)) this.#init.record.addUse(request.caller, request.header.version)
+      else if (group.failures === 0) this.#rerun(group)
+    }
+    const due = Math.max(timedRerunsMin, Math.ceil(this.#timed.size / timedTicksMax))
+    for (const group of [...this.#timed].slice(0, due)) this.#rerun(group)
+    if (this.#groups.size > 0) return
+    clearInterval(this.#timer)
+    this.#timer = undefined
+  }
+
+  #join(subscriber: Subscriber, key: string): Group {
+    this.#leave(subscriber)
+    const { method } = subscriber.request.header
+    const group = this.#groups.get(key) ?? { key, method, members: new Set(), failures: 0 }
+    group.members.add(subscriber)
+    this.#groups.set(key, group)
+    this.#bySubscriber.set(subscriber, group)
+    return group
+  }
+
+  #leave(subscriber: Subscriber): void {
+    const group = this.#bySubscriber.get(subscriber)
+    this.#bySubscriber.delete(subscriber)
+    group?.members.delete(subscriber)
+    if (group?.members.size !== 0) return
+    this.#groups.delete(group.key)
+    this.#queue.delete(group.method, group)
+    this.#expire(group)
+    group.running?.abort()
+  }
+
+  #setCurrent(group: Group, number: number): void {
+    group.current = number
+    this.#byRun.set(number, group)
+  }
+
+  /** Stops waiting for a reason to rerun. */
+  #expire(group: Group): void {
+    const { current, retry } = group
+    group.current = undefined
+    clearTimeout(retry)
+    this.#timed.delete(group)
+    if (current !== undefined && this.#byRun.delete(current)) this.#forget(current)
+  }
+
+  #forget(number: number): void {
+    if (this.#forgotten.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#forgotten.splice(0)))
+  }
+}
+
+/** Whether a subscription waits for the end of an error. `UnknownVersion` comes from a host that has dropped a version before its route. */
+function isTransient({ code, detail }: CallError): boolean {
+  if (code === 'MethodBanned' || code === 'Failed') return false
+  return (
+    isRetryable(code) || code === 'DeadlineExceeded' || code === 'UnknownVersion' || detail.retryAfterMs !== undefined
+  )
+}
