@@ -1,0 +1,89 @@
+import { CallError, type VersionRoute } from '@instar/core'
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import { onTestFinished, vi } from 'vitest'
+import { CallRecord } from '../../src/rpc/call-record.js'
+import type { WatchRequest } from '../../src/watch/subscription.js'
+import { Subscriptions, type SubscriptionsInit } from '../../src/watch/subscriptions.js'
+
+export type WatchOptions = Partial<WatchRequest> & { readonly version?: number; readonly isSlow?: boolean }
+
+/** Creates subscriptions for versions 1 to 3 of a class. Their clock ticks only when the test calls `tick`. */
+export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Partial<SubscriptionsInit>) {
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+  const entries = [1, 2, 3].map((version): VersionRoute => ({
+    version,
+    revision: version,
+    chainId: '',
+    className: 'Any',
+    state: 'served'
+  }))
+  const used: number[] = []
+  let monoMs = 0
+  const record = new CallRecord({
+    newest: () => 3,
+    onUse: version => used.push(version),
+    monoMs: () => monoMs,
+    wallMs: () => 0
+  })
+  const subscriptions = new Subscriptions({
+    routes: () => ({ entries, served: [1, 3], newest: 3 }),
+    record,
+    now: () => 0,
+    ...init
+  })
+  onTestFinished(() => {
+    subscriptions.stop()
+    vi.useRealTimers()
+  })
+
+  function watch(method: string, args: readonly unknown[] = [], { version = 1, isSlow, ...rest }: WatchOptions = {}) {
+    const header = { version, className: 'Any', method, remainingMs: 5000 }
+    const request = {
+      caller: 'ada',
+      account: 'ada',
+      authorize: () => undefined,
+      header,
+      args: encodeValue(args),
+      ...rest
+    }
+    /** Has each value, `{ reset: value }` for a reset, and the code of an error. */
+    const seen: unknown[] = []
+    let changed = Promise.withResolvers<void>()
+    let readCount = 0
+    const subscription = subscriptions.subscribe({ from: 'member', ...request }, () => void (isSlow ?? watcher.take()))
+    const watcher = {
+      seen,
+      lastEventId: '',
+      message: '',
+      close: () => subscription.close(),
+      take(): void {
+        const delivery = subscription.take()
+        if (delivery === undefined) return
+        if (delivery instanceof CallError) {
+          watcher.message = delivery.message
+          seen.push(delivery.code)
+        } else {
+          const value = decodeValue(delivery.result.bytes)
+          watcher.lastEventId = delivery.result.id
+          seen.push(delivery.isReset ? { reset: value } : value)
+        }
+        changed.resolve()
+        changed = Promise.withResolvers()
+      },
+      async next(): Promise<unknown> {
+        if (readCount === seen.length) await changed.promise
+        return seen[readCount++]
+      }
+    }
+    return watcher
+  }
+
+  return {
+    ...{ subscriptions, record, used, watch },
+    setRoute: (version: number, route: Partial<VersionRoute>) => Object.assign(entries[version - 1] ?? {}, route),
+    tick(): void {
+      monoMs += 1000
+      vi.advanceTimersByTime(1000)
+    }
+  }
+}
