@@ -21,6 +21,7 @@ const limitSections = {
   ],
   'Calls that wait for the host': ['defaultHoldLimits'],
   Callers: ['defaultCallerLimits'],
+  Subscriptions: ['defaultWatchLimits'],
   'One channel of a caller': ['defaultChannelLimits'],
   HTTP: ['defaultHttpLimits'],
   Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],

@@ -48,6 +48,7 @@ export function createController(world: World, at: number, isOwnOnly = false): P
       hostStats: async () => idleHost as unknown as HostStats,
       calls: new CallRecord({ newest: () => world.log.length, monoMs: () => 0, wallMs: () => 0 }),
       refusals: () => [],
+      subscriptions: () => ({ open: 0, runs: 0 }),
       outgoing: createRetryCounters
     })
   }

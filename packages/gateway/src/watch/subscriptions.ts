@@ -14,15 +14,15 @@ import type { Subscribe } from './subscription.js'
 export interface SubscriptionsInit extends QueryRunnerInit {
   /** Lets the host forget what these runs have read. */
   readonly forgetRuns?: (numbers: readonly number[]) => void
-  readonly watchLimits?: Partial<typeof defaultLimits>
+  readonly watchLimits?: Partial<typeof defaultWatchLimits>
   /** Returns monotonic milliseconds. */
   readonly now: () => number
 }
 
-/** One caller can use half of each limit. */
-const defaultLimits = {
+const defaultWatchLimits = {
+  /** The maximum number of open subscriptions. One caller can use at most half. Further ones get `Busy`. */
   subscriptionsMax: 10_000,
-  /** The total size of all subscribers' arguments and newest results. */
+  /** The total size of all subscribers' arguments and newest results. One caller can use at most half. */
   memoryBytesMax: 512 * 1024 * 1024
 }
 
@@ -60,7 +60,7 @@ export class Subscriptions {
   #timer: NodeJS.Timeout | undefined
 
   constructor(init: SubscriptionsInit) {
-    const limits = { ...defaultLimits, ...init.watchLimits }
+    const limits = { ...defaultWatchLimits, ...init.watchLimits }
     this.#init = init
     this.#runner = new QueryRunner(init)
     this.#queue = new RerunQueue(group => this.#run(group), init.now)

@@ -276,6 +276,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
     routes: () => engine.routes(),
     hostStats,
     calls: rpc.received,
+    subscriptions: () => rpc.subscriptions.counts(),
     refusals: () => refusals.all(),
     outgoing: () => rpc.counters
   })

@@ -13,6 +13,7 @@ export interface MetricsInit {
   readonly routes: () => Routes
   readonly hostStats: () => Promise<HostStats>
   readonly calls: CallRecord
+  readonly subscriptions: () => { readonly open: number; readonly runs: number }
   readonly refusals: () => readonly Refusal[]
   readonly outgoing: () => Readonly<RetryCounters>
 }
@@ -103,6 +104,8 @@ function createReader(
   )
   const queue = gauge('instar_queue_calls', 'Calls that are waiting for a host now.')
   const running = gauge('instar_running_calls', 'Calls that a host is running now.')
+  const subscriptions = gauge('instar_subscriptions', 'Open subscriptions to queries.')
+  const watchedRuns = counter('instar_subscription_runs_total', 'Runs of watched queries. A shared rerun counts once.')
   const memory = gauge('instar_host_memory_bytes', 'Memory of the host process, without memory-mapped files.')
   const version = gauge('instar_version', 'Versions here: running, newest in the channel, lowest and highest served.', [
     'is'
@@ -198,6 +201,8 @@ function createReader(
     set(held, stats.held.total)
     queue.set(stats.held.calls)
     running.set(stats.calls.running)
+    subscriptions.set(init.subscriptions().open)
+    set(watchedRuns, init.subscriptions().runs)
     memory.set(stats.memory?.used ?? 0)
   }
 

@@ -56,6 +56,7 @@ function setUp() {
     routes: () => routes,
     hostStats: async () => stats,
     calls,
+    subscriptions: () => ({ open: 3, runs: 9 }),
     refusals: () => [{ kind: 'gossip', reason: 'TooLarge', count: 7 }],
     outgoing: () => ({ ...createRetryCounters(), calls: 8, retries: 2 })
   })
@@ -99,6 +100,8 @@ describe('the metrics of a peer', () => {
         'instar_host_restarts_total 5',
         'instar_queue_calls 4',
         'instar_running_calls 2',
+        'instar_subscriptions 3',
+        'instar_subscription_runs_total 9',
         'instar_host_memory_bytes 1000',
         'instar_version{is="running"} 0'
       ])
