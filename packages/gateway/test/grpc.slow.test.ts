@@ -308,6 +308,7 @@ function mixedMode(): Served {
   return {
     running: 1,
     routes: { entries, served: [1, 2], newest: 2 },
+    contractIdOf: () => undefined,
     facades: [
       { ...named, revision: 1, role: 'object', methods: [method('Call', true, false)] },
       { ...named, revision: 2, role: 'future', methods: future }

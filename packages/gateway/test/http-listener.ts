@@ -9,7 +9,7 @@ import type { CallError } from '@instar/core'
 import { ProgramGate } from '@instar/program'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
-import { onTestFinished } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import { GrpcConnection } from '../src/grpc/grpc-connection.js'
 import { KeyStore } from '../src/http/key-store.js'
 import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
@@ -18,6 +18,7 @@ import type { Served } from '../src/http/route-request.js'
 import type { HttpSettings } from '../src/http/settings.js'
 import type { ReadSample } from '../src/replay/read-sample.js'
 import type { Router } from '../src/rpc/router.js'
+import type { Subscribe } from '../src/watch/subscription.js'
 import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {
@@ -33,6 +34,8 @@ interface Options extends Partial<HttpLimits> {
   readonly serving?: Served
   /** Acts as the host. */
   readonly router?: Router
+  /** With it, the service is a class. */
+  readonly subscribe?: Subscribe
 }
 
 const methods = [
@@ -41,6 +44,7 @@ const methods = [
 ] as const
 const served: Served = {
   running: 1,
+  contractIdOf: () => undefined,
   routes: {
     entries: [{ version: 1, revision: 1, className: 'Notes', chainId: '', state: 'served' }],
     served: [1, 1],
@@ -62,6 +66,7 @@ export async function startListener({
   grpcPort,
   serving = served,
   router = () => Promise.reject(new Error('this test has no host')),
+  subscribe,
   ...given
 }: Options = {}) {
   const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
@@ -74,17 +79,18 @@ export async function startListener({
   const gate = new ProgramGate()
   const open = () =>
     gate.open({ revision: 1, ports: new Map([['port', grpcPort ?? (server.address() as AddressInfo).port]]) })
-  open()
+  if (subscribe === undefined) open()
   const outcomes: string[] = []
   const listener = new Listener({
     ...{ limits, holdMs, keys, access, sample, programGate: gate, log: pino({ enabled: false }) },
     settings: { address: '0', ...settings },
     served: () => serving,
-    isProgram: () => true,
+    isProgram: () => subscribe === undefined,
     isGrpc: () => grpcPort !== undefined,
     http2: { isExpected: () => grpcPort !== undefined, serve: (...given) => new GrpcConnection(...given) },
     rpc: {
       router,
+      subscribe: subscribe ?? (() => expect.unreachable('a program has no subscriptions')),
       received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
     },
     health: { windowOf: () => undefined, answered: () => undefined, abandoned: () => undefined },

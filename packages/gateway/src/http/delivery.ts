@@ -29,7 +29,7 @@ export interface DispatcherInit {
   /** Says why requests cannot reach the program, if it lacks the listener's endpoint. */
   readonly whyNoEndpoint?: () => string | undefined
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
-  readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
+  readonly rpc: Pick<Rpc, 'router' | 'subscribe'> & { readonly received: Pick<Rpc['received'], 'add'> }
   readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
   /** Gets the successful reads of a program, for the next replay. */
   readonly sample?: { add(request: AdmittedRequest, read: AnsweredRead): void } | undefined

@@ -16,7 +16,7 @@ const never = new AbortController().signal
  * The headers to drop from queries. They include conditional headers: a simulation object needs the program's data, and cannot translate
  * "304 Not Modified".
  */
-const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
+export const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
 const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
 
 interface HostResult {

@@ -8,8 +8,12 @@ export const defaultHttpLimits = {
   repeatableBytesMax: mebibyte,
   /** The maximum total size of all buffered bodies. One caller can use at most half. */
   memoryBytesMax: 256 * mebibyte,
-  /** The maximum number of open requests, including streams. One caller can use at most half. */
+  /** The maximum number of open requests, including a program's streams but no subscriptions. One caller can use at most half. */
   requestsMax: 8192,
+  /** The maximum total size of the arguments and unread events of subscriptions. One caller can use at most half. */
+  streamBytesMax: 256 * mebibyte,
+  /** A stream of subscriptions gets a comment after this long without an event, so that proxies and clients keep it open. */
+  heartbeatMs: 15_000,
   /** The maximum number of open connections. Above the limit, the caller with the most loses the one that was idle longest. */
   connectionsMax: 16_384,
   /** The maximum number of connections that have not sent an authorized request yet. */

@@ -9,8 +9,10 @@ import { allowedOrigin, assertNotForeign, authenticate } from './access.js'
 import type { AdmittedInit, AdmittedRequest } from './admitted-request.js'
 import type { DispatcherInit } from './delivery.js'
 import { Dispatcher } from './dispatcher.js'
+import { toReconnection } from './event-stream.js'
+import { EventStreams } from './event-streams.js'
 import { Exchange } from './exchange.js'
-import { Refusal, toProblem } from './problem.js'
+import { Refusal, toProblem, type Answer } from './problem.js'
 import { Quota } from './quota.js'
 import { abortResponse, isPreflight, reply } from './reply.js'
 import { parseRequestHead, type RequestHead } from './request-head.js'
@@ -61,6 +63,7 @@ export class Listener {
   readonly #init: ListenerInit
   readonly #server: Server
   readonly #dispatcher: Dispatcher
+  readonly #streams: EventStreams
   readonly #connections = new InFlightMap<Socket, Connection>()
   readonly #bound: BoundConnections
   readonly #unauthorized: BoundConnections
@@ -74,6 +77,7 @@ export class Listener {
     const { limits } = init
     this.#init = init
     this.#dispatcher = new Dispatcher(init)
+    this.#streams = new EventStreams(init)
     this.#requests = new Quota('open requests', limits.requestsMax)
     this.#memory = new Quota('bodies in memory', limits.memoryBytesMax)
     const server = (this.#server = createServer({
@@ -133,6 +137,7 @@ export class Listener {
   /** Gives open requests a short time to end, and then closes all connections. */
   async stop(): Promise<void> {
     this.#isStopped = true
+    this.#streams.stop()
     // Node's server knows only the connections that it has accepted itself.
     const ofMembers = [...this.#connections].filter(([, { member }]) => member !== undefined)
     const closed = ofMembers.map(([socket]) => new Promise(resolve => socket.once('close', resolve)))
@@ -214,17 +219,22 @@ export class Listener {
     if (exchange === undefined) return
     const { request } = exchange
     connection.exchange = exchange
+    let isStream = false
     try {
       this.#enter(request.socket, exchange)
-      await this.#dispatcher.answer(exchange)
+      isStream = this.#streams.isRequested(request) && (await this.#streams.maybeStart(exchange))
+      // Subscriptions have their own limits, so that they cannot starve commands.
+      if (isStream) this.#leave(exchange)
+      else await this.#dispatcher.answer(exchange)
     } catch (thrown) {
       exchange.report(thrown instanceof Refusal ? 'InvalidInput' : countedOutcome(thrown))
-      exchange.reply(toProblem(this.#errorOf(thrown)))
+      exchange.reply(this.#toAnswer(request, thrown))
     }
     // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
     if (exchange.body === undefined) request.resume()
     const release = (): void => {
-      this.#leave(exchange)
+      if (isStream) exchange.release()
+      else this.#leave(exchange)
       if (connection.exchange === exchange) connection.exchange = undefined
       if (this.#isStopped) request.socket.destroySoon()
     }
@@ -244,7 +254,7 @@ export class Listener {
       return new Exchange(this.#authorize(request.socket, parseRequestHead(request), member), response, isWebSocket)
     } catch (thrown) {
       response.shouldKeepAlive = false
-      reply(response, settings, toProblem(this.#errorOf(thrown)))
+      reply(response, settings, this.#toAnswer(request, thrown))
       return undefined
     }
   }
@@ -270,6 +280,11 @@ export class Listener {
   #leave(request: AdmittedRequest): void {
     request.release()
     this.#requests.add(request.account, -1)
+  }
+
+  #toAnswer(request: IncomingMessage, thrown: unknown): Answer {
+    const reconnection = this.#streams.isRequested(request) ? toReconnection(request.method, thrown) : undefined
+    return reconnection ?? toProblem(this.#errorOf(thrown))
   }
 
   #errorOf(thrown: unknown): CallError | Refusal {
@@ -301,8 +316,9 @@ export class Listener {
     const { access, keys, log } = this.#init
     for (const [socket, { exchange, http2 }] of this.#connections) {
       http2?.checkTokens(access)
-      if (exchange?.token !== undefined && access.tokenWithKey(exchange.token.key) instanceof CallError)
-        this.#cut(socket)
+      // A subscription checks its token itself, and ends with the reason.
+      if (exchange?.token === undefined || this.#streams.has(exchange)) continue
+      if (access.tokenWithKey(exchange.token.key) instanceof CallError) this.#cut(socket)
     }
     const before = this.#unrevoked
     this.#unrevoked = access.unrevoked()

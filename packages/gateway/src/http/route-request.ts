@@ -1,18 +1,12 @@
-import { CallError, type Routes } from '@instar/core'
+import { CallError } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { routeCall } from '../rpc/router.js'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
+import type { Served } from './contract-version.js'
 import { Refusal } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
-/** A snapshot of the versions that a peer serves. */
-export interface Served {
-  readonly routes: Routes
-  readonly facades: readonly FacadeDescription[]
-  /** The version that the peer's object runs. */
-  readonly running: number
-}
+export type { Served }
 
 /** A version that the peer serves. */
 export interface ServedVersion {

@@ -1,4 +1,4 @@
-import { mainEndpoint, messageOf } from '@instar/core'
+import { mainEndpoint, contractIdOf, messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
 import type { MemberProtocol, RunningListener } from '@instar/gateway'
 import type { HttpSettings } from '@instar/gateway/control'
@@ -88,7 +88,8 @@ function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit,
     served: () => ({
       routes: engine.routes(),
       facades: driver.lastServed()?.facades ?? [],
-      running: engine.state.running
+      running: engine.state.running,
+      contractIdOf: route => contractIdOf(engine.state.log, route)
     }),
     refuseCommands: () => run.refusal(),
     now: monoMs

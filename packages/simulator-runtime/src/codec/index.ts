@@ -1,6 +1,7 @@
 // The functions and types that both ends of a call use.
 export {
   committedMethod,
+  encodeArguments,
   isBuiltInMethod,
   openSessionMethod,
   outboxArguments,

@@ -26,7 +26,8 @@ export async function callWithValues(
   }
 }
 
-function encodeArguments(method: string, args: readonly unknown[], bytesMax: number): Uint8Array {
+/** Encodes the arguments of a call. @throws CallError InvalidInput */
+export function encodeArguments(method: string, args: readonly unknown[], bytesMax = messageBytesMax): Uint8Array {
   try {
     const bytes = encodeValue(args)
     if (bytes.byteLength <= bytesMax) return bytes

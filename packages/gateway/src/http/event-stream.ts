@@ -1,0 +1,179 @@
+import { CallError, isRetryable, messageOf } from '@instar/core'
+import { decodeValue } from '@instar/simulator-runtime/codec'
+import type { Delivery, Subscribe, Subscription, WatchRequest, WatchResult } from '../watch/subscription.js'
+import type { Exchange } from './exchange.js'
+import { toProblem, type Answer } from './problem.js'
+import { toJsonText } from './reply.js'
+
+export interface EventStreamInit {
+  readonly exchange: Exchange
+  readonly subscribe: Subscribe
+  /** All requests have this version. */
+  readonly version: number
+  readonly requests: readonly WatchRequest[]
+  /** Returns the version to which the subscriptions must move, or else the given one. */
+  readonly follow: (version: number) => number
+}
+
+/** One watched query of a stream. */
+interface Feed {
+  readonly request: WatchRequest
+  subscription?: Subscription
+  sent?: WatchResult
+  /** Whether the next result is the first of another version, and may therefore equal `sent`. */
+  hasMoved?: boolean
+}
+
+/** Compression and nginx's buffer would both hold events back. */
+const streamHeaders = [
+  ...['content-type', 'text/event-stream'],
+  ...['cache-control', 'no-store, no-transform'],
+  ...['x-accel-buffering', 'no']
+]
+const plainEvents = new WeakMap<WatchResult, Buffer>()
+
+/** Writes the results of subscriptions as server-sent events. It takes a result only while the socket accepts more bytes. */
+export class EventStream {
+  readonly #init: EventStreamInit
+  readonly #feeds = new Set<Feed>()
+  /** The feeds whose deliveries wait for the socket, oldest first. */
+  readonly #waiting = new Set<Feed>()
+  #version: number
+  #isBlocked = false
+  #quietMs = 0
+
+  constructor(init: EventStreamInit) {
+    this.#init = init
+    this.#version = init.version
+    init.exchange.response.on('drain', () => this.#onDrain()).on('close', () => this.#unsubscribe())
+    for (const request of init.requests) this.#feeds.add({ request })
+    for (const feed of this.#feeds) this.#subscribe(feed)
+  }
+
+  /** The bytes that have waited for the caller since before the last `tick`. */
+  get stalledBytes(): number {
+    return this.#quietMs > 0 ? this.#init.exchange.response.writableLength : 0
+  }
+
+  /** Follows the contract to another version, and sends a heartbeat if one is due. */
+  tick(elapsedMs: number, heartbeatMs: number): void {
+    this.#quietMs += elapsedMs
+    if (this.#feeds.size === 0) return
+    this.#maybeMove()
+    if (this.#quietMs >= heartbeatMs && !this.#isBlocked && this.#init.exchange.response.headersSent) this.#write(':\n')
+  }
+
+  /** Ends the stream cleanly. The caller gets the error only if the response has not begun. */
+  end(error: CallError): void {
+    const { exchange } = this.#init
+    this.#unsubscribe()
+    if (exchange.response.headersSent) exchange.response.end()
+    else exchange.reply(toReconnection(exchange.head.verb, error) ?? toProblem(error))
+  }
+
+  #subscribe(feed: Feed): void {
+    const { request, sent } = feed
+    const header = { ...request.header, version: this.#version }
+    feed.subscription?.close()
+    feed.subscription = this.#init.subscribe({ ...request, header, lastEventId: sent?.id ?? request.lastEventId }, () =>
+      this.#onReady(feed)
+    )
+  }
+
+  #unsubscribe(): void {
+    for (const feed of this.#feeds) feed.subscription?.close()
+    this.#feeds.clear()
+    this.#waiting.clear()
+  }
+
+  #maybeMove(): boolean {
+    const version = this.#init.follow(this.#version)
+    if (version === this.#version) return false
+    this.#version = version
+    for (const feed of this.#feeds) {
+      feed.hasMoved = true
+      this.#subscribe(feed)
+    }
+    return true
+  }
+
+  #onDrain(): void {
+    const waiting = [...this.#waiting]
+    this.#isBlocked = false
+    this.#waiting.clear()
+    for (const feed of waiting) this.#onReady(feed)
+  }
+
+  #onReady(feed: Feed): void {
+    if (!this.#feeds.has(feed)) return
+    if (this.#isBlocked) return void this.#waiting.add(feed)
+    const delivery = feed.subscription?.take()
+    if (delivery instanceof CallError) {
+      if (!this.#maybeMove()) this.#fail(feed, delivery)
+    } else if (delivery !== undefined) this.#send(feed, delivery)
+  }
+
+  #send(feed: Feed, { result, isReset }: Delivery): void {
+    const { sent, hasMoved } = feed
+    feed.sent = result
+    feed.hasMoved = false
+    if (hasMoved === true && !isReset && sent?.id === result.id && Buffer.compare(sent.bytes, result.bytes) === 0)
+      return
+    const event = encodeEvent(result)
+    if (event instanceof CallError) return this.#fail(feed, event)
+    if (!this.#init.exchange.response.headersSent) this.#begin()
+    // A reset has no id. So a caller that loses the following result gets the reset again.
+    if (isReset) this.#write('event: reset\ndata: null\n\n')
+    this.#write(event)
+  }
+
+  #fail(feed: Feed, error: CallError): void {
+    feed.subscription?.close()
+    this.#feeds.delete(feed)
+    if (this.#init.exchange.response.headersSent && !isTemporary(error))
+      this.#write(`event: problem\ndata: ${Buffer.from(toProblem(error).body).toString()}\n`)
+    if (this.#feeds.size === 0) this.end(error)
+  }
+
+  #begin(): void {
+    this.#init.exchange.writeHead(200, [...streamHeaders, 'instar-version', `${this.#version}`])
+    this.#write(toRetryField(0))
+  }
+
+  #write(part: string | Buffer): void {
+    this.#quietMs = 0
+    this.#isBlocked = !this.#init.exchange.response.write(part)
+  }
+}
+
+/**
+ * Returns an empty stream in place of a temporary error, because an EventSource gives up after any status but 200. Returns undefined for
+ * other errors, and for verbs that an EventSource does not use.
+ */
+export function toReconnection(verb: string | undefined, error: unknown): Answer | undefined {
+  if (verb !== 'GET' || !(error instanceof CallError) || !isTemporary(error)) return undefined
+  const body = Buffer.concat([Buffer.from(`${toRetryField(error.detail.retryAfterMs)}: `), toProblem(error).body])
+  return { status: 200, headers: streamHeaders, body }
+}
+
+function isTemporary({ code, detail }: CallError): boolean {
+  return isRetryable(code) || code === 'DeadlineExceeded' || detail.retryAfterMs !== undefined
+}
+
+/** An EventSource has no jitter of its own. No empty line follows, because some clients would then forget their last id. */
+function toRetryField(afterMs = 0): string {
+  return `retry: ${Math.round(Math.max(afterMs, 1000) + 1000 * Math.random())}\n`
+}
+
+/** Encodes a result once for all its subscribers. */
+function encodeEvent(result: WatchResult): Buffer | CallError {
+  let event = plainEvents.get(result)
+  if (event !== undefined) return event
+  try {
+    event = Buffer.from(`id: ${result.id}\ndata: ${toJsonText(decodeValue(result.bytes))}\n\n`)
+  } catch (thrown) {
+    return new CallError('OutOfContract', { message: `The result of the query cannot be read: ${messageOf(thrown)}.` })
+  }
+  plainEvents.set(result, event)
+  return event
+}

@@ -1,0 +1,131 @@
+import type { IncomingMessage } from 'node:http'
+import { CallError } from '@instar/core'
+import { encodeArguments } from '@instar/simulator-runtime/codec'
+import type { Access } from '../access/access.js'
+import type { WatchRequest } from '../watch/subscription.js'
+import { followContract } from './contract-version.js'
+import { deliver, targetOf, type DispatcherInit } from './delivery.js'
+import { EventStream } from './event-stream.js'
+import type { Exchange } from './exchange.js'
+import { argumentsOf, droppedFromQueries } from './host-calls.js'
+import { Quota } from './quota.js'
+import { abortResponse } from './reply.js'
+import { callHeader, type ServedVersion } from './route-request.js'
+
+type Init = DispatcherInit & { readonly access: Pick<Access, 'tokenWithKey'> }
+
+interface WatchedQuery {
+  readonly method: string
+  readonly args: readonly unknown[]
+  readonly lastEventId?: string | undefined
+}
+
+const acceptsEvents = /^text\/event-stream\s*($|[,;])/i
+const tickMsMax = 1000
+
+/** Turns the requests of one listener into subscriptions, and keeps their streams. */
+export class EventStreams {
+  readonly #init: Init
+  readonly #open = new Map<Exchange, { readonly stream: EventStream; stalledBytes: number }>()
+  /** Streams have their own share of the memory, so that they cannot starve commands. */
+  readonly #memory: Quota
+  #ticking: NodeJS.Timeout | undefined
+  #isStopped = false
+
+  constructor(init: Init) {
+    this.#init = init
+    this.#memory = new Quota('bytes in event streams', init.limits.streamBytesMax)
+  }
+
+  /** Whether a request asks a class for server-sent events. A program sends its own. */
+  isRequested({ method, headers: { accept = '' } }: IncomingMessage): boolean {
+    const { isProgram, endpoint } = this.#init
+    return acceptsEvents.test(accept) && method !== 'HEAD' && endpoint === undefined && !isProgram()
+  }
+
+  has(exchange: Exchange): boolean {
+    return this.#open.has(exchange)
+  }
+
+  /** Starts the stream of a request. Returns false if the request is not for a query of a class. @throws CallError, Refusal */
+  async maybeStart(exchange: Exchange): Promise<boolean> {
+    const init = this.#init
+    const { head } = exchange
+    const target = await deliver(init, exchange, {
+      attempt: () => Promise.resolve(targetOf(init, exchange, 'http')),
+      isRepeatable: () => true
+    })
+    // A peer that has just joined learns only now that its service is a program.
+    if (init.isProgram() || exchange.isWebSocket) return false
+    const { method } = target
+    if (method?.kind !== 'query') return false
+    const args = argumentsOf(head, method, await exchange.readAll(init.limits.jsonBytesMax))
+    this.#start(exchange, target, [
+      { method: method.name, args, lastEventId: head.headers['last-event-id']?.toString() }
+    ])
+    return true
+  }
+
+  /** Ends all streams cleanly, and refuses new ones. */
+  stop(): void {
+    this.#isStopped = true
+    clearInterval(this.#ticking)
+    const error = stopping()
+    for (const { stream } of this.#open.values()) stream.end(error)
+  }
+
+  #start(exchange: Exchange, at: ServedVersion, queries: readonly WatchedQuery[]): void {
+    const { rpc, served, settings, limits } = this.#init
+    const { account, head } = exchange
+    if (exchange.aborted) return
+    const refusal = this.#isStopped ? stopping() : this.#memory.refusal(account)
+    if (refusal !== undefined) throw refusal
+    const isPinned = (head.version ?? settings.version) !== undefined
+    const requests = this.#toRequests(exchange, at, queries)
+    const stream = new EventStream({
+      exchange,
+      requests,
+      version: at.version,
+      subscribe: (request, onReady) => rpc.subscribe(request, onReady),
+      follow: version => (isPinned ? version : followContract(served(), version))
+    })
+    const open = { stream, stalledBytes: 0 }
+    const requestBytes = requests.reduce((sum, each) => sum + each.args.byteLength, exchange.body?.byteLength ?? 0)
+    this.#open.set(exchange, open)
+    this.#memory.add(account, requestBytes)
+    exchange.response.on('close', () => {
+      this.#open.delete(exchange)
+      this.#memory.add(account, -requestBytes - open.stalledBytes)
+    })
+    const tickMs = Math.min(limits.heartbeatMs, tickMsMax)
+    this.#ticking ??= setInterval(() => this.#tick(tickMs), tickMs).unref()
+  }
+
+  #toRequests(exchange: Exchange, at: ServedVersion, queries: readonly WatchedQuery[]): WatchRequest[] {
+    const { access, limits } = this.#init
+    const { caller, account, token } = exchange
+    const headers = exchange.headersWithout(droppedFromQueries)
+    const authorize = () => token && access.tokenWithKey(token.key)
+    return queries.map(({ method, args, lastEventId }) => ({
+      ...{ caller, account, headers, authorize, lastEventId },
+      from: 'http',
+      header: callHeader(at, method, limits.callMs),
+      // The copy releases the encoder's large buffer.
+      args: new Uint8Array(encodeArguments(method, args))
+    }))
+  }
+
+  #tick(elapsedMs: number): void {
+    for (const [{ account, response }, open] of this.#open) {
+      const { stalledBytes } = open.stream
+      this.#memory.add(account, stalledBytes - open.stalledBytes)
+      open.stalledBytes = stalledBytes
+      if (stalledBytes > 0 && this.#memory.refusal(account) !== undefined) abortResponse(response)
+      else open.stream.tick(elapsedMs, this.#init.limits.heartbeatMs)
+    }
+  }
+}
+
+function stopping(): CallError {
+  return new CallError('Upgrading', { message: 'This peer is stopping.', retryAfterMs: 1000 })
+}

@@ -1,0 +1,44 @@
+import { CallError, type VersionRoute } from '@instar/core'
+import { encodeValue } from '@instar/simulator-runtime/codec'
+import { vi } from 'vitest'
+import type { Delivery, Subscribe, WatchRequest } from '../src/watch/subscription.js'
+
+interface FakeSubscription {
+  readonly request: WatchRequest
+  isClosed: boolean
+  /** Replaces the waiting delivery with a value or a `CallError`. */
+  push(value: unknown, options?: { id?: string; isReset?: boolean }): void
+}
+
+/** Creates subscriptions whose deliveries the test chooses. `opened(n)` waits for the subscription with that index. */
+export function createSubscriptions() {
+  const all: FakeSubscription[] = []
+  const subscribe: Subscribe = (request, onReady) => {
+    const waiting: Array<Delivery | CallError> = []
+    const fake: FakeSubscription = {
+      request,
+      isClosed: false,
+      push(value, { id = 'a', isReset = false } = {}) {
+        const wasReady = waiting.length > 0
+        waiting[0] = value instanceof CallError ? value : { result: { id, bytes: encodeValue(value) }, isReset }
+        if (!wasReady) onReady()
+      }
+    }
+    all.push(fake)
+    return { take: () => waiting.pop(), close: () => void (fake.isClosed = true) }
+  }
+  const opened = (index: number) => vi.waitUntil(() => all[index], { interval: 2, timeout: 10_000 })
+  return { all, subscribe, opened }
+}
+
+/** Returns the routes of the versions from 1 on. Each entry has the revision of a version's contract, and its state. */
+export function toRoutes(...versions: Array<[revision: number, state?: VersionRoute['state']]>) {
+  const entries = versions.map(([revision, state = 'served'], at) => ({
+    ...{ version: at + 1, className: 'Notes', chainId: '', state },
+    ...(state === 'served' && { revision })
+  }))
+  return {
+    routes: { entries, served: [1, versions.length] as const, newest: versions.length },
+    contractIdOf: ({ version }: VersionRoute) => `${versions[version - 1]?.[0]}`.repeat(16)
+  }
+}
