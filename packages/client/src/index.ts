@@ -6,3 +6,4 @@ export type { ServedContract, ServedMethod } from '@instar/simulator-runtime/cod
 // Re-exported so that client programs need no other Instar package.
 export { CallError, InstarError, type CallErrorCode } from '@instar/core'
 export { command, defineContract, flow, query, type Contract, type StubOf } from '@instar/simulator-runtime'
+export { del, get, json, patch, post, put } from '@instar/simulator-runtime'

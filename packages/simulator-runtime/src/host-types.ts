@@ -206,6 +206,8 @@ export interface FacadeDescription {
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
   readonly methods: readonly DescribedMethod[]
+  /** The client over fetch names its contract by this value of `fingerprintContract`. */
+  readonly fingerprint?: string
   readonly hasReadEntry?: true
 }
 

@@ -1,5 +1,7 @@
-import type { Routes, VersionRoute } from '@instar/core'
+import { CallError, type Routes, type VersionRoute } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { matchFingerprint } from '@instar/simulator-runtime/web'
+import type { RequestHead } from './request-head.js'
 
 /** A snapshot of the versions that a peer serves. */
 export interface Served {
@@ -19,10 +21,37 @@ interface ContractIndex {
 
 const indexes = new WeakMap<Routes, ContractIndex>()
 
+/** Returns the version that a request names, by its number or by its contract. @throws CallError UnknownVersion, Upgrading */
+export function findRequestedVersion(served: Served, { version, contract }: RequestHead): number | undefined {
+  if (contract === undefined) return version
+  if (version !== undefined) return followContract(served, version)
+  return indexContracts(served).versions.get(contract.id ?? '') ?? findByFingerprint(served, contract.fingerprint)
+}
+
+/** Returns the id of a served version's contract. */
+export function servedContractId(served: Served, version: number): string {
+  return indexContracts(served).ids.get(version) ?? ''
+}
+
 /** Returns the version that now takes the calls for the contract of `version`. It changes with a patch, and with its rollback. */
 export function followContract(served: Served, version: number): number {
   const { ids, versions } = indexContracts(served)
   return versions.get(ids.get(version) ?? '') ?? version
+}
+
+function findByFingerprint(served: Served, fingerprint: string): number {
+  const { facades, routes } = served
+  const found = new Set(matchFingerprint(facades, fingerprint).map(each => followContract(served, each.revision)))
+  const [only] = found
+  if (only !== undefined && found.size === 1) return only
+  if (facades[0] === undefined)
+    throw new CallError('Upgrading', { message: 'The service has not started at this peer yet.', retryAfterMs: 100 })
+  const { className } = facades[0]
+  const message =
+    only === undefined
+      ? `This peer serves no version of ${className} with the client's methods and types. Load the current page, or build the client with the contract file of a served version.`
+      : `The contracts of the versions ${[...found].join(' and ')} of ${className} look the same: pass { version } to createClient.`
+  throw new CallError('UnknownVersion', { message, newest: routes.newest })
 }
 
 /**

@@ -9,6 +9,7 @@ import type { Logger } from 'pino'
 import { assertRequestInScope } from '../access/scope.js'
 import type { Rpc } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
+import { assertIntendedMethod, assertNoProgram } from './fetch-protocol.js'
 import type { KeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
 import { Refusal } from './problem.js'
@@ -100,8 +101,10 @@ export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protoc
   try {
     // A member's request has the contract of the calling release, whatever its header says.
     if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
+    if (head.contract !== undefined) assertNoProgram(init.isProgram())
     const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
     assertProtocol(init, target, protocol)
+    if (head.contract !== undefined) assertIntendedMethod(head, target)
     if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
     return target
   } catch (thrown) {

@@ -9,6 +9,7 @@ import {
 import { allows, assertClass, safeVerbs } from '../access/scope.js'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { nextBatch } from './batch.js'
+import { servedContractId } from './contract-version.js'
 import { countPiped, deliver, notRunning, targetOf, type DispatcherInit } from './delivery.js'
 import type { Exchange } from './exchange.js'
 import { answerOf, argumentsOf, callHost } from './host-calls.js'
@@ -151,7 +152,8 @@ export class Dispatcher {
     const args = argumentsOf(exchange.head, method, await exchange.readAll(limits.jsonBytesMax))
     const plain = callHeader(target, method.name, limits.callMs)
     const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
-    const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version)
+    const contractId = exchange.head.contract && servedContractId(this.#init.served(), version)
+    const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version, contractId)
     // The peer itself answers a translator's `Failed` with 422.
     exchange.report(answer.status === 422 ? 'ok' : outcomeOfStatus(answer.status, target), method.name)
     if (isProgram()) this.#maybeSample(exchange, target, method.name, answer.status)

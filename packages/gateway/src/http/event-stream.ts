@@ -1,5 +1,6 @@
 import { CallError, isRetryable, messageOf } from '@instar/core'
 import { decodeValue } from '@instar/simulator-runtime/codec'
+import { toTaggedJson } from '@instar/simulator-runtime/web'
 import type { Delivery, Subscribe, Subscription, WatchRequest, WatchResult } from '../watch/subscription.js'
 import type { Exchange } from './exchange.js'
 import { toProblem, type Answer } from './problem.js'
@@ -11,6 +12,8 @@ export interface EventStreamInit {
   /** All requests have this version. */
   readonly version: number
   readonly requests: readonly WatchRequest[]
+  /** Present for the client over fetch. Each event then names the index of its request, and each error is an event. */
+  readonly contractId: string | undefined
   /** Returns the version to which the subscriptions must move, or else the given one. */
   readonly follow: (version: number) => number
 }
@@ -18,6 +21,8 @@ export interface EventStreamInit {
 /** One watched query of a stream. */
 interface Feed {
   readonly request: WatchRequest
+  /** Follows the name of each event. */
+  readonly suffix: string
   subscription?: Subscription
   sent?: WatchResult
   /** Whether the next result is the first of another version, and may therefore equal `sent`. */
@@ -31,6 +36,9 @@ const streamHeaders = [
   ...['x-accel-buffering', 'no']
 ]
 const plainEvents = new WeakMap<WatchResult, Buffer>()
+const taggedEvents = new WeakMap<WatchResult, Buffer>()
+/** Up to this size, copying an event costs less than a second write. */
+const copiedBytesMax = 4000
 
 /** Writes the results of subscriptions as server-sent events. It takes a result only while the socket accepts more bytes. */
 export class EventStream {
@@ -38,6 +46,7 @@ export class EventStream {
   readonly #feeds = new Set<Feed>()
   /** The feeds whose deliveries wait for the socket, oldest first. */
   readonly #waiting = new Set<Feed>()
+  readonly #isShared: boolean
   #version: number
   #isBlocked = false
   #quietMs = 0
@@ -46,7 +55,9 @@ export class EventStream {
     this.#init = init
     this.#version = init.version
     init.exchange.response.on('drain', () => this.#onDrain()).on('close', () => this.#unsubscribe())
-    for (const request of init.requests) this.#feeds.add({ request })
+    this.#isShared = init.contractId !== undefined
+    if (this.#isShared) this.#begin()
+    init.requests.forEach((request, index) => this.#feeds.add({ request, suffix: this.#isShared ? ` ${index}` : '' }))
     for (const feed of this.#feeds) this.#subscribe(feed)
   }
 
@@ -119,24 +130,30 @@ export class EventStream {
     feed.hasMoved = false
     if (hasMoved === true && !isReset && sent?.id === result.id && Buffer.compare(sent.bytes, result.bytes) === 0)
       return
-    const event = encodeEvent(result)
+    const event = encodeEvent(result, this.#isShared)
     if (event instanceof CallError) return this.#fail(feed, event)
     if (!this.#init.exchange.response.headersSent) this.#begin()
     // A reset has no id. So a caller that loses the following result gets the reset again.
-    if (isReset) this.#write('event: reset\ndata: null\n\n')
+    if (isReset) this.#write(`event: reset${feed.suffix}\ndata: null\n\n`)
+    if (!this.#isShared) return this.#write(event)
+    const name = Buffer.from(`event: message${feed.suffix}\n`)
+    if (event.byteLength <= copiedBytesMax) return this.#write(Buffer.concat([name, event]))
+    this.#write(name)
     this.#write(event)
   }
 
   #fail(feed: Feed, error: CallError): void {
     feed.subscription?.close()
     this.#feeds.delete(feed)
-    if (this.#init.exchange.response.headersSent && !isTemporary(error))
-      this.#write(`event: problem\ndata: ${Buffer.from(toProblem(error).body).toString()}\n`)
+    if (this.#isShared || (this.#init.exchange.response.headersSent && !isTemporary(error)))
+      this.#write(`event: problem${feed.suffix}\ndata: ${Buffer.from(toProblem(error).body).toString()}\n`)
     if (this.#feeds.size === 0) this.end(error)
   }
 
   #begin(): void {
-    this.#init.exchange.writeHead(200, [...streamHeaders, 'instar-version', `${this.#version}`])
+    const { exchange, contractId } = this.#init
+    const contract = contractId === undefined ? [] : ['instar-contract', contractId]
+    exchange.writeHead(200, [...streamHeaders, ...contract, 'instar-version', `${this.#version}`])
     this.#write(toRetryField(0))
   }
 
@@ -166,14 +183,16 @@ function toRetryField(afterMs = 0): string {
 }
 
 /** Encodes a result once for all its subscribers. */
-function encodeEvent(result: WatchResult): Buffer | CallError {
-  let event = plainEvents.get(result)
+function encodeEvent(result: WatchResult, isTagged: boolean): Buffer | CallError {
+  const events = isTagged ? taggedEvents : plainEvents
+  let event = events.get(result)
   if (event !== undefined) return event
   try {
-    event = Buffer.from(`id: ${result.id}\ndata: ${toJsonText(decodeValue(result.bytes))}\n\n`)
+    const value = decodeValue(result.bytes)
+    event = Buffer.from(`id: ${result.id}\ndata: ${isTagged ? toTaggedJson(value) : toJsonText(value)}\n\n`)
   } catch (thrown) {
     return new CallError('OutOfContract', { message: `The result of the query cannot be read: ${messageOf(thrown)}.` })
   }
-  plainEvents.set(result, event)
+  events.set(result, event)
   return event
 }

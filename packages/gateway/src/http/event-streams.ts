@@ -1,24 +1,20 @@
 import type { IncomingMessage } from 'node:http'
 import { CallError } from '@instar/core'
 import { encodeArguments } from '@instar/simulator-runtime/codec'
+import type { WatchedQuery } from '@instar/simulator-runtime/web'
 import type { Access } from '../access/access.js'
 import type { WatchRequest } from '../watch/subscription.js'
-import { followContract } from './contract-version.js'
+import { findRequestedVersion, followContract, servedContractId } from './contract-version.js'
 import { deliver, targetOf, type DispatcherInit } from './delivery.js'
 import { EventStream } from './event-stream.js'
 import type { Exchange } from './exchange.js'
+import { parseWatchedQueries } from './fetch-protocol.js'
 import { argumentsOf, droppedFromQueries } from './host-calls.js'
 import { Quota } from './quota.js'
 import { abortResponse } from './reply.js'
-import { callHeader, type ServedVersion } from './route-request.js'
+import { callHeader, chooseVersion, type ServedVersion } from './route-request.js'
 
 type Init = DispatcherInit & { readonly access: Pick<Access, 'tokenWithKey'> }
-
-interface WatchedQuery {
-  readonly method: string
-  readonly args: readonly unknown[]
-  readonly lastEventId?: string | undefined
-}
 
 const acceptsEvents = /^text\/event-stream\s*($|[,;])/i
 const tickMsMax = 1000
@@ -51,6 +47,13 @@ export class EventStreams {
   async maybeStart(exchange: Exchange): Promise<boolean> {
     const init = this.#init
     const { head } = exchange
+    // The client over fetch lists all its watches in one request. `subscribe` checks the token's scope for each of them.
+    if (head.contract !== undefined && head.path === '/' && exchange.member === undefined) {
+      const queries = parseWatchedQueries((await exchange.readAll(init.limits.jsonBytesMax)).toString())
+      const served = init.served()
+      this.#start(exchange, chooseVersion(served, findRequestedVersion(served, head)), queries)
+      return true
+    }
     const target = await deliver(init, exchange, {
       attempt: () => Promise.resolve(targetOf(init, exchange, 'http')),
       isRepeatable: () => true
@@ -80,12 +83,13 @@ export class EventStreams {
     if (exchange.aborted) return
     const refusal = this.#isStopped ? stopping() : this.#memory.refusal(account)
     if (refusal !== undefined) throw refusal
-    const isPinned = (head.version ?? settings.version) !== undefined
+    const isPinned = head.contract === undefined && (head.version ?? settings.version) !== undefined
     const requests = this.#toRequests(exchange, at, queries)
     const stream = new EventStream({
       exchange,
       requests,
       version: at.version,
+      contractId: head.contract && servedContractId(served(), at.version),
       subscribe: (request, onReady) => rpc.subscribe(request, onReady),
       follow: version => (isPinned ? version : followContract(served(), version))
     })

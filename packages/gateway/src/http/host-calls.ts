@@ -3,6 +3,8 @@ import { CallError, messageOf } from '@instar/core'
 import { fromEnvelope, toEnvelope } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
 import { callWithValues, fromHttpRequest } from '@instar/simulator-runtime/codec'
+import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
+import { toFetchAnswer } from './fetch-protocol.js'
 import { toJsonText } from './reply.js'
 import type { Router } from '../rpc/router.js'
 import type { RoutedMethod } from '../access/contract-routes.js'
@@ -65,10 +67,25 @@ export async function callInEnvelope(
 /**
  * Waits for a call, and converts its result to an HTTP response. The service's own errors (`Failed`) become responses too. @throws
  * CallError
+ *
+ * @param contractId present for the client over fetch
  */
-export async function answerOf(call: Promise<HostResult>, method: RoutedMethod, version: number): Promise<Answer> {
-  const { status, headers, body } = await call.then(result => toSuccess(result, method), toFailure)
-  return { status, headers: [...headers, 'instar-version', `${version}`], body }
+export async function answerOf(
+  call: Promise<HostResult>,
+  method: RoutedMethod,
+  version: number,
+  contractId?: string
+): Promise<Answer> {
+  const convert = contractId === undefined ? toSuccess : toTaggedSuccess
+  const { status, headers, body } = await call.then(result => convert(result, method), toFailure)
+  const answer = { status, headers: [...headers, 'instar-version', `${version}`], body }
+  return contractId === undefined ? answer : toFetchAnswer(answer, contractId)
+}
+
+/** The status is always 200, because a page cannot read the result from a redirect or from status 204. */
+function toTaggedSuccess({ value, headers }: HostResult): Answer {
+  const body = Buffer.from(toTaggedJson(value))
+  return { status: 200, headers: [...without(headers, bodyHeaders), 'content-type', 'application/json'], body }
 }
 
 function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMethod): Answer {
@@ -99,7 +116,9 @@ function areValid(headers: readonly string[]): boolean {
 }
 
 /** Converts a request into the arguments of its method. @throws CallError InvalidInput, Refusal NotJson */
-export function argumentsOf({ verb, url, path, headers }: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
+export function argumentsOf(head: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
+  const { verb, url, path, headers } = head
+  const parse = head.contract === undefined ? JSON.parse : parseTaggedJson
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
     throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
@@ -108,12 +127,12 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
   if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
     throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')
   if (method.http !== undefined) {
-    const argument = fromHttpRequest(method.pattern, url, toValue(body, isJson))
+    const argument = fromHttpRequest(method.pattern, url, toValue(body, isJson, parse))
     if (argument === undefined) throw invalid('The path has an invalid percent-encoding.')
     return [argument]
   }
   const inQuery = verb === 'POST' ? undefined : (new URLSearchParams(url.slice(path.length)).get('args') ?? '')
-  const args = (inQuery === undefined ? toValue(body, isJson) : toValue(Buffer.from(inQuery), true)) ?? []
+  const args = (inQuery === undefined ? toValue(body, isJson, parse) : toValue(Buffer.from(inQuery), true, parse)) ?? []
   if (!Array.isArray(args)) throw invalid(`Send the arguments of ${method.name} as a JSON array, such as ["a", 1].`)
   return args
 }
@@ -121,9 +140,9 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses a body as JSON whatever its content type, because `curl -d` labels JSON as a form. */
-function toValue(bytes: Buffer, isLabelledJson: boolean): unknown {
+function toValue(bytes: Buffer, isLabelledJson: boolean, parse: (text: string) => unknown): unknown {
   try {
-    return bytes.byteLength === 0 ? undefined : JSON.parse(utf8.decode(bytes))
+    return bytes.byteLength === 0 ? undefined : parse(utf8.decode(bytes))
   } catch (thrown) {
     const message = `This route needs a JSON body, but the request has none: ${messageOf(thrown)}.`
     throw isLabelledJson ? invalid(message) : new Refusal('NotJson', message)

@@ -9,10 +9,14 @@ export interface RequestHead {
   readonly path: string
   readonly headers: IncomingHttpHeaders
   readonly version: number | undefined
+  /** Present in the requests of the client over fetch. `id` comes from an earlier response. */
+  readonly contract?: { readonly fingerprint: string; readonly id: string | undefined } | undefined
   /** The secret of the caller's token. */
   readonly secret: string | undefined
 }
 
+/** The contract travels in Instar-Version, because an older peer then refuses the request instead of choosing its default version. */
+const namedContract = /^contract=([\da-f]{32})(?:; id=([\da-f]{16})|; version=(.*))?$/
 const bearer = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
 
 /** Parses the request line and the headers. @throws CallError InvalidInput */
@@ -25,11 +29,14 @@ export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url'
   const { url, own } = target.includes('instar-', path.length) ? takeOwnParameters(path, target) : { url: target }
   const token = bearer.exec(request.headers.authorization ?? '')?.[1]
   const headers = token === undefined ? request.headers : { ...request.headers, authorization: undefined }
-  const version = headers['instar-version']?.toString() ?? own?.get('version')
+  const asked = headers['instar-version']?.toString()
+  const named = asked === undefined ? null : namedContract.exec(asked)
+  const contract = named === null ? undefined : { fingerprint: named[1] as string, id: named[2] }
+  const version = named === null ? (asked ?? own?.get('version')) : named[3]
   if (version !== undefined && !/^[1-9]\d{0,8}$/.test(version))
     throw new CallError('InvalidInput', { message: 'Instar-Version must be a positive whole number, for example 2.' })
   const secret = headers['instar-token']?.toString() ?? token ?? own?.get('token')
-  return { verb, url, path, headers, version: version === undefined ? undefined : Number(version), secret }
+  return { verb, url, path, headers, version: version === undefined ? undefined : Number(version), contract, secret }
 }
 
 /** Browsers cannot set headers for an EventSource or a WebSocket, so the version and the token can also be query parameters. */

@@ -2,7 +2,7 @@ import { CallError } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 import { routeCall } from '../rpc/router.js'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
-import type { Served } from './contract-version.js'
+import { findRequestedVersion, type Served } from './contract-version.js'
 import { Refusal } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
@@ -37,13 +37,14 @@ const retryAfterMs = 250
  */
 export function routeRequest(head: RequestHead, served: Served, byDefault: number | undefined): Target {
   const { verb, path } = head
-  const wanted = chooseVersion(served, head.version ?? byDefault)
+  const requested = findRequestedVersion(served, head)
+  const wanted = chooseVersion(served, requested ?? byDefault)
   const method = wanted.contract.find(verb, path)
-  if (method !== undefined || (head.version !== undefined && wanted.isRunning)) return toTarget(wanted, method)
+  if (method !== undefined || (requested !== undefined && wanted.isRunning)) return toTarget(wanted, method)
   const all = onePerContract(served).map(version => servedAt(served, version))
   const other = all.find(each => each.contract.find(verb, path) !== undefined)
   if (other === undefined) return toTarget(all.find(each => each.isRunning) ?? wanted, undefined)
-  if (head.version !== undefined) throw noRoute(head, wanted)
+  if (requested !== undefined) throw noRoute(head, wanted)
   return toTarget(other, other.contract.find(verb, path))
 }
 

@@ -9,6 +9,7 @@ import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-
 import { isGrpcStream, isPassing } from '../contract/grpc.js'
 import type { RouteParts } from '../contract/route-input.js'
 import type { CallRequest, FacadeDescription } from '../host-types.js'
+import { fingerprintContract } from '../web/fingerprint.js'
 
 export type Arguments = () => readonly unknown[] | Promise<readonly unknown[]>
 
@@ -135,6 +136,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     role: code.role,
     className: code.className,
     implementation: code.implementation.name,
+    fingerprint: fingerprintContract(code.contract),
     ...(code.readEntry && { hasReadEntry: true }),
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,

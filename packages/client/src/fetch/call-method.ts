@@ -1,0 +1,64 @@
+import { CallError, isRetryable } from '@instar/core'
+import type { Method } from '@instar/simulator-runtime'
+import { parseTaggedJson, toHttpRequest, toTaggedJson } from '@instar/simulator-runtime/web'
+import { backoffMs, encodeOrRefuse, type PeerRequest, type Transport } from './transport.js'
+
+interface Call {
+  readonly name: string
+  readonly method: Method
+  readonly args: readonly unknown[]
+}
+
+/** Calls a method, and retries it until the deadline. All attempts of a command or flow have one Idempotency-Key. @throws CallError */
+export async function callMethod(transport: Transport, call: Call, timeoutMs = 60_000): Promise<unknown> {
+  const request = encodeOrRefuse(call.name, () => toRequest(call))
+  const hasEffects = call.method.kind !== 'query'
+  const headers: Record<string, string> = { 'instar-method': encodeURIComponent(call.name) }
+  if (hasEffects) headers['idempotency-key'] = createKey()
+  const signal = AbortSignal.timeout(timeoutMs)
+  // Unlike the monotonic clock, the wall clock advances while a laptop sleeps.
+  const startMs = Date.now()
+  let mayHaveRun = false
+  for (let failures = 0; ; failures++) {
+    if (mayHaveRun) headers['instar-retry-age'] = `${Date.now() - startMs}`
+    try {
+      const response = await transport.send({ ...request, headers, signal })
+      return parseTaggedJson(await response.text())
+    } catch (thrown) {
+      const error = signal.aborted ? timedOut(call, timeoutMs) : transport.toCallError(thrown)
+      // The peer stores `Failed`, so that error describes all attempts.
+      if (error.code === 'Failed') throw error
+      mayHaveRun ||= hasEffects && error.detail.executed === 'unknown'
+      const pauseMs = backoffMs(failures, error)
+      if (!mayRetry(error) || Date.now() + pauseMs >= startMs + timeoutMs)
+        throw mayHaveRun ? new CallError(error.code, { ...error.detail, executed: 'unknown' }) : error
+      await new Promise(resolve => setTimeout(resolve, pauseMs))
+    }
+  }
+}
+
+function toRequest({ name, method: { http }, args }: Call): Pick<PeerRequest, 'verb' | 'path' | 'body'> {
+  if (http === undefined) return { verb: 'POST', path: `/${encodeURIComponent(name)}`, body: toTaggedJson(args) }
+  const { body, ...parameters } = (args[0] ?? {}) as Record<string, unknown>
+  const { verb, url } = toHttpRequest(http, parameters)
+  // `fetch` would resolve these segments, and send the request to another path.
+  if (/\/\.\.?($|[/?])/.test(url)) throw new TypeError('a path parameter cannot be "." or ".."')
+  return { verb, path: url, body: body === undefined ? null : toTaggedJson(body) }
+}
+
+function mayRetry({ code, detail }: CallError): boolean {
+  // In a burst of commands, the peer can evict a session before its command has begun.
+  if (code === 'SessionLost') return detail.executed === 'no'
+  // `Upgrading` has a reason if committed code has failed. Each attempt would repeat the command's outside effects.
+  return isRetryable(code) && (code !== 'Upgrading' || detail.reason === undefined)
+}
+
+/** A page without TLS has no `crypto.randomUUID`. */
+function createKey(): string {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('')
+}
+
+function timedOut({ name }: Call, timeoutMs: number): CallError {
+  const message = `${name} got no response within ${timeoutMs} ms.`
+  return new CallError('DeadlineExceeded', { message, executed: 'unknown' })
+}

@@ -1,0 +1,24 @@
+import type { ClientOf, Contract, WatchOptions } from '@instar/simulator-runtime'
+import { callMethod } from './call-method.js'
+import type { FetchClientOptions } from './options.js'
+import { SharedStream } from './shared-stream.js'
+import { Transport } from './transport.js'
+import { watchQuery } from './watch-query.js'
+
+/**
+ * Creates a typed client for a class at one peer. It retries calls after temporary errors, and a retried command runs once. Calls and
+ * watches throw `CallError`. Create one client for a page, because all watches of a client share one connection.
+ *
+ * @throws TypeError if the client needs `url` or `version`
+ */
+export function createClient<C extends Contract>(contract: C, options: FetchClientOptions = {}): ClientOf<C> {
+  // A watched query sees the cookies with which its stream was opened. So a login or a logout needs a new stream.
+  const transport: Transport = new Transport(contract, options, () => stream.reconnect())
+  const stream = new SharedStream(transport, options)
+  const methods = Object.entries(contract.methods).map(([name, method]) => {
+    const call = (...args: unknown[]) => callMethod(transport, { name, method, args }, options.timeoutMs)
+    const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, name, args, own)
+    return [name, method.kind === 'query' ? Object.assign(call, { watch }) : call]
+  })
+  return Object.fromEntries(methods) as ClientOf<C>
+}

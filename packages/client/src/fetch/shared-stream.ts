@@ -1,0 +1,143 @@
+// Over HTTP/1.1, all tabs of a browser share six connections to an origin. So all watches of a client share one event stream, and a
+// hidden tab has none. The request lists the watches. When that list changes, the client opens a new stream, so the peer keeps no state
+// for it between requests.
+
+import { CallError, isRetryable } from '@instar/core'
+import { toTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
+import { createParser, type EventSourceMessage } from 'eventsource-parser'
+import type { FetchClientOptions } from './options.js'
+import { backoffMs, parseProblem, type Transport } from './transport.js'
+
+/** The state of one watch. The stream writes it, and then calls `wake`. */
+export interface Watch extends WatchedQuery {
+  args: readonly unknown[]
+  lastEventId: string | undefined
+  /** The newest result, as tagged JSON. */
+  data?: string
+  /** Stays set until the iterator yields a result. */
+  isReset: boolean
+  error?: CallError
+  wake?: () => void
+}
+
+/** The peer sends a heartbeat every 15 seconds. */
+const silenceMsMax = 40_000
+
+const browser = globalThis as Partial<EventTarget> & { document?: EventTarget & { readonly hidden: boolean } }
+
+/** Keeps one event stream open for all watches of a client. */
+export class SharedStream {
+  readonly #transport: Transport
+  readonly #options: FetchClientOptions
+  readonly #watches = new Set<Watch>()
+  #connection: AbortController | undefined
+  #nextAttempt: ReturnType<typeof setTimeout> | undefined
+  #failures = 0
+
+  constructor(transport: Transport, options: FetchClientOptions) {
+    this.#transport = transport
+    this.#options = options
+  }
+
+  /** @throws CallError Busy */
+  add(watch: Watch): void {
+    if (this.#watches.size >= watchesPerStreamMax)
+      throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: end some first.` })
+    this.#watches.add(watch)
+    this.reconnect()
+  }
+
+  /** Idempotent. */
+  delete(watch: Watch): void {
+    if (this.#watches.delete(watch)) this.reconnect()
+  }
+
+  /** Closes the stream, and opens a new one if it is needed. Several calls in one task cause one request. */
+  readonly reconnect = (): void => {
+    const hasWatches = this.#watches.size > 0
+    const listen = hasWatches ? 'addEventListener' : 'removeEventListener'
+    const tab = this.#options.watchWhileHidden === true ? undefined : browser.document
+    tab?.[listen]('visibilitychange', this.reconnect)
+    browser[listen]?.('online', this.reconnect)
+    this.#connection?.abort()
+    clearTimeout(this.#nextAttempt)
+    if (hasWatches && tab?.hidden !== true) this.#nextAttempt = setTimeout(() => void this.#connect())
+  }
+
+  async #connect(): Promise<void> {
+    const connection = (this.#connection = new AbortController())
+    const { signal } = connection
+    const watches = [...this.#watches]
+    const parser = createParser({ onEvent: this.#createReceiver(watches) })
+    const decoder = new TextDecoder()
+    const onBroken = (thrown: unknown): void => {
+      if (signal.aborted) return
+      connection.abort()
+      this.#onError(watches, this.#transport.toCallError(thrown))
+    }
+    const unlessSilent = <T>(step: Promise<T>): Promise<T> => {
+      const timer = setTimeout(onBroken, silenceMsMax, 'the peer is silent')
+      return step.finally(() => clearTimeout(timer))
+    }
+    this.#nextAttempt = undefined
+    try {
+      const body = toTaggedJson(watches.map(({ method, args, lastEventId }) => ({ method, args, lastEventId })))
+      const request = { verb: 'POST', path: '/', headers: { accept: 'text/event-stream' }, body, signal }
+      const response = await unlessSilent(this.#transport.send(request))
+      const reader = (response.body as ReadableStream<Uint8Array>).getReader()
+      for (;;) {
+        const { done, value } = await unlessSilent(reader.read())
+        if (done || signal.aborted) return onBroken('the stream has ended')
+        parser.feed(decoder.decode(value, { stream: true }))
+      }
+    } catch (thrown) {
+      onBroken(thrown)
+    }
+  }
+
+  /** The name of each event ends with the index of its watch. */
+  #createReceiver(watches: readonly Watch[]): (event: EventSourceMessage) => void {
+    const resets = new Set<Watch>()
+    const unanswered = new Set(watches)
+    return ({ event = '', id, data }) => {
+      const [type, index] = event.split(' ')
+      const watch = watches[Number(index)]
+      if (watch === undefined) return
+      if (type === 'reset') resets.add(watch)
+      if (type === 'problem') this.#onError([watch], this.#transport.toCallError(parseProblem(data) ?? data))
+      if (type === 'message') {
+        if (resets.delete(watch)) watch.isReset = true
+        watch.data = data
+        watch.lastEventId = id
+        watch.wake?.()
+      }
+      const isAnswered = type === 'message' || watch.error !== undefined
+      if (isAnswered && unanswered.delete(watch) && unanswered.size === 0) this.#onConnected()
+    }
+  }
+
+  #onConnected(): void {
+    if (this.#failures > 0) this.#report(undefined)
+    this.#failures = 0
+  }
+
+  /** After a temporary error of one watch, the stream serves the others until the next attempt. */
+  #onError(watches: readonly Watch[], error: CallError): void {
+    if (isRetryable(error.code) || error.code === 'DeadlineExceeded') {
+      if (this.#nextAttempt !== undefined) return
+      this.#nextAttempt = setTimeout(this.reconnect, backoffMs(this.#failures++, error))
+      return this.#report(error)
+    }
+    for (const watch of watches) {
+      this.#watches.delete(watch)
+      watch.error ??= error
+      watch.wake?.()
+    }
+    if (this.#watches.size === 0) this.reconnect()
+  }
+
+  /** An exception in the page's function must not look like a broken connection. */
+  #report(error: CallError | undefined): void {
+    queueMicrotask(() => this.#options.onConnectionChange?.(error))
+  }
+}

@@ -1,0 +1,109 @@
+import { CallError, isCallErrorCode, messageOf, type CallErrorDetail } from '@instar/core'
+import type { Contract } from '@instar/simulator-runtime'
+import { findOpaqueMethod, fingerprintContract } from '@instar/simulator-runtime/web'
+import type { FetchClientOptions } from './options.js'
+
+/** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON. */
+export interface PeerRequest {
+  readonly verb: string
+  readonly path: string
+  readonly body: string | null
+  readonly headers: Readonly<Record<string, string>>
+  readonly signal: AbortSignal
+}
+
+/** Sends the requests of one client, each with the client's contract. */
+export class Transport {
+  readonly #options: FetchClientOptions
+  readonly #url: string
+  readonly #fingerprint: string
+  readonly #onCookies: () => void
+  /** The peer's id for the contract. With it, an open page keeps its contract even if a later one looks the same. */
+  #contractId: string | undefined
+
+  /** @param onCookies runs after a response has set cookies @throws TypeError */
+  constructor(contract: Contract, options: FetchClientOptions, onCookies: () => void) {
+    const page = (globalThis as { location?: { href: string } }).location?.href
+    if ((options.url ?? page) === undefined)
+      throw new TypeError("Outside a page, createClient needs the peer's address: pass { url }.")
+    const opaque = options.version === undefined ? findOpaqueMethod(contract) : undefined
+    if (opaque !== undefined)
+      throw new TypeError(
+        `A peer cannot recognise ${contract.name}.${opaque.name}, because ${opaque.reason}: pass { version } to createClient.`
+      )
+    const { origin, pathname } = new URL(options.url ?? '/', page)
+    if (!origin.startsWith('http')) throw new TypeError('The url of createClient must begin with http:// or https://.')
+    this.#url = origin + pathname.replace(/\/$/, '')
+    this.#options = options
+    this.#fingerprint = fingerprintContract(contract)
+    this.#onCookies = onCookies
+  }
+
+  /** Sends a request once, and returns a successful response. @throws CallError, and the errors of `fetch` */
+  async send({ verb, path, body, headers, signal }: PeerRequest): Promise<Response> {
+    const { version, token, fetch = globalThis.fetch } = this.#options
+    const known = version === undefined ? this.#contractId && `; id=${this.#contractId}` : `; version=${version}`
+    const response = await fetch(this.#url + path, {
+      ...{ method: verb, body, signal, credentials: 'include', redirect: 'manual' },
+      headers: {
+        ...headers,
+        'content-type': 'application/json',
+        'instar-version': `contract=${this.#fingerprint}${known ?? ''}`,
+        ...(token !== undefined && { 'instar-token': token })
+      }
+    })
+    const contractId = response.headers.get('instar-contract')
+    if (contractId !== null) this.#contractId = contractId
+    if (response.headers.has('instar-sets-cookies')) this.#onCookies()
+    if (response.ok && contractId !== null) return response
+    throw this.#toError(response, await response.text())
+  }
+
+  /** Converts an error of `fetch` or of a response's body. */
+  toCallError(thrown: unknown): CallError {
+    if (thrown instanceof CallError) return thrown
+    const message = `The connection to ${this.#url} has failed: ${messageOf(thrown)}`
+    return new CallError('Unreachable', { message, executed: 'unknown' })
+  }
+
+  #toError({ status, headers }: Response, body: string): CallError {
+    const problem = headers.get('content-type') === 'application/problem+json' ? parseProblem(body) : undefined
+    const retryAfterMs = 1000 * Number(headers.get('retry-after'))
+    if (problem !== undefined)
+      return retryAfterMs > 0 ? new CallError(problem.code, { ...problem.detail, retryAfterMs }) : problem
+    const http = { status, headers: [...headers].flat(), body }
+    const reason = `HTTP status ${status}`
+    if (headers.has('instar-contract')) return new CallError('Failed', { message: reason, reason, http })
+    // A browser hides the status of a redirect.
+    const message = `${this.#url} has sent ${status === 0 ? 'a redirect' : reason} in place of a peer's response: check the url and the proxy.`
+    const isTemporary = status >= 500 || status === 408 || status === 429
+    return new CallError(isTemporary ? 'Unreachable' : 'OutOfContract', { message, executed: 'unknown', http })
+  }
+}
+
+/** Converts a peer's problem JSON into an error with the codes that all clients share. Returns undefined for any other text. */
+export function parseProblem(text: string): CallError | undefined {
+  try {
+    const { title: _, status, code, detail: message, ...rest } = JSON.parse(text) as Record<string, unknown>
+    if (typeof code !== 'string' || typeof message !== 'string' || !('executed' in rest)) return undefined
+    const otherCode = status === 401 || status === 403 ? 'NotAdmitted' : 'InvalidInput'
+    return new CallError(isCallErrorCode(code) ? code : otherCode, { ...rest, message } as CallErrorDetail)
+  } catch {
+    // The caller reports the text as a foreign response.
+    return undefined
+  }
+}
+
+/** Returns the pause before the next attempt: exponential backoff of up to five seconds, with jitter. */
+export function backoffMs(failures: number, { detail: { retryAfterMs = 0 } }: CallError): number {
+  return retryAfterMs + Math.min(250 * 2 ** failures, 5000) * (0.5 + Math.random() / 2)
+}
+
+/** Runs a function that encodes arguments. @throws CallError InvalidInput */
+export function encodeOrRefuse<T>(method: string, encode: () => T): T {
+  try {
+    return encode()
+  } catch (thrown) {
+    throw new CallError('InvalidInput', { message: `The arguments of ${method} cannot be sent: ${messageOf(thrown)}.` })
+  }
+}

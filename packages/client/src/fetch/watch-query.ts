@@ -1,0 +1,52 @@
+import type { WatchEvent, WatchOptions } from '@instar/simulator-runtime'
+import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
+import type { SharedStream, Watch } from './shared-stream.js'
+import { encodeOrRefuse } from './transport.js'
+
+/** Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result. */
+export function watchQuery(
+  stream: SharedStream,
+  method: string,
+  args: readonly unknown[],
+  { signal, lastEventId }: WatchOptions
+): AsyncIterableIterator<WatchEvent<unknown>> {
+  const watch: Watch = { method, args, lastEventId, isReset: false }
+  let isEnded = false
+
+  function end(): void {
+    isEnded = true
+    signal?.removeEventListener('abort', end)
+    stream.delete(watch)
+    watch.wake?.()
+  }
+
+  async function* iterate(): AsyncGenerator<WatchEvent<unknown>, undefined> {
+    if (signal?.aborted === true) return
+    // Each reconnection sends the arguments again, so the caller's later changes must not reach them.
+    watch.args = encodeOrRefuse(method, () => parseTaggedJson(toTaggedJson(args)) as unknown[])
+    stream.add(watch)
+    signal?.addEventListener('abort', end)
+    try {
+      for (let yielded: string | undefined; !isEnded;) {
+        const { data, isReset, lastEventId: id = '', error } = watch
+        if (data !== undefined && (isReset || data !== yielded)) {
+          yielded = data
+          watch.isReset = false
+          yield { value: parseTaggedJson(data), isReset, id }
+        } else if (error !== undefined) throw error
+        else await new Promise<void>(resolve => (watch.wake = resolve))
+      }
+    } finally {
+      end()
+    }
+  }
+
+  const iterator = iterate()
+  const finish = iterator.return.bind(iterator)
+  // A generator's own `return` would wait for the next result.
+  iterator.return = value => {
+    end()
+    return finish(value)
+  }
+  return iterator
+}

@@ -1,0 +1,45 @@
+// The requests of `@instar/client/fetch` name a contract in place of a version, and carry tagged JSON in both directions.
+
+import { CallError } from '@instar/core'
+import { parseTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
+import * as z from 'zod'
+import { valueOf } from './headers.js'
+import type { Answer } from './problem.js'
+import type { RequestHead } from './request-head.js'
+import type { Target } from './route-request.js'
+
+const querySchema = z.object({
+  method: z.string().max(200),
+  args: z.array(z.unknown()),
+  lastEventId: z.string().optional()
+})
+
+/** Parses the body of a request for one stream with several subscriptions. @throws CallError InvalidInput */
+export function parseWatchedQueries(body: string): WatchedQuery[] {
+  try {
+    const queries = z.array(z.unknown()).min(1).max(watchesPerStreamMax).parse(parseTaggedJson(body))
+    return queries.map(each => querySchema.parse(each))
+  } catch {
+    const message = `Send an array of 1 to ${watchesPerStreamMax} queries, such as [{"method": "list", "args": []}].`
+    throw new CallError('InvalidInput', { message })
+  }
+}
+
+/** A program cannot read tagged JSON. @throws CallError Disallowed */
+export function assertNoProgram(isProgram: boolean): void {
+  const message = 'This service is a program, and @instar/client/fetch calls only classes: use fetch itself.'
+  if (isProgram) throw new CallError('Disallowed', { message })
+}
+
+/** A parameter can select another route, as `new` does in `/notes/{id}`. @throws CallError InvalidInput */
+export function assertIntendedMethod({ headers, path }: RequestHead, { method }: Target): void {
+  if (method === undefined || headers['instar-method'] === encodeURIComponent(method.name)) return
+  const message = `The path ${path.slice(0, 200)} belongs to the method ${method.name}: pass another path parameter.`
+  throw new CallError('InvalidInput', { message })
+}
+
+/** Adds the headers that the client needs. A page cannot read `Set-Cookie` itself. */
+export function toFetchAnswer(answer: Answer, contractId: string): Answer {
+  const cookies = valueOf(answer.headers, 'set-cookie') === undefined ? [] : ['instar-sets-cookies', 'true']
+  return { ...answer, headers: [...answer.headers, 'instar-contract', contractId, ...cookies] }
+}

@@ -1,0 +1,81 @@
+// A page and a host each compute the fingerprint of their copy of a contract. They can have different releases of Instar, so the
+// fingerprint of a contract must never change.
+
+import type { Contract } from '../contract/contract.js'
+import { inspectContract } from '../definition/derive/shapes/inspect.js'
+import {
+  conditionInCode,
+  expandUnion,
+  listShapes,
+  normalization,
+  type Shape
+} from '../definition/derive/shapes/shape.js'
+
+/** A recursive type is unrolled to this depth. */
+const depthMax = 32
+const hashDigits = 16
+const fingerprints = new WeakMap<Contract, string>()
+
+/**
+ * Returns two hashes of a contract's methods and types, as 32 hexadecimal digits. Only the second includes rules in code, such as `refine`,
+ * which a patch may add. The order of methods, fields and options does not matter.
+ */
+export function fingerprintContract(contract: Contract): string {
+  const fingerprint =
+    fingerprints.get(contract) ?? hashContract(contract, [conditionInCode, normalization]) + hashContract(contract, [])
+  fingerprints.set(contract, fingerprint)
+  return fingerprint
+}
+
+/** Returns the candidates with this fingerprint. If there are none, returns those that differ only by rules in code. */
+export function matchFingerprint<T extends { readonly fingerprint?: string }>(all: readonly T[], wanted: string): T[] {
+  const exact = all.filter(each => each.fingerprint === wanted)
+  return exact.length > 0 ? exact : all.filter(each => each.fingerprint?.startsWith(wanted.slice(0, hashDigits)))
+}
+
+/** Finds a method with a validator whose changes no fingerprint would show. */
+export function findOpaqueMethod(contract: Contract): { readonly name: string; readonly reason: string } | undefined {
+  for (const [name, { input, output }] of Object.entries(inspectContract(contract)))
+    for (const shape of listShapes(input, output)) if (shape.kind === 'opaque') return { name, reason: shape.reason }
+  return undefined
+}
+
+function hashContract(contract: Contract, ignoredRules: readonly string[]): string {
+  const byDepth = new Map<Shape, string[]>()
+
+  function hashShape(shape: Shape | undefined, depth = 0): string {
+    if (shape === undefined || depth > depthMax) return ''
+    const known = byDepth.get(shape) ?? []
+    byDepth.set(shape, known)
+    return (known[depth] ??= hashSet(expandUnion(shape).flatMap(each => describeOption(each, depth))))
+  }
+
+  function describeOption(shape: Shape, depth: number): unknown[][] {
+    const { kind, min, max, rules = [] } = shape
+    const kept = rules.filter(each => !ignoredRules.includes(each))
+    if (kind === 'union' && (min ?? max ?? kept[0]) === undefined) return []
+    return [[kind, min, max, kept.sort(), describeParts(shape, nested => hashShape(nested, depth + 1))]]
+  }
+
+  const methods = Object.entries(inspectContract(contract))
+  return hashSet([
+    contract.name,
+    ...methods.map(([name, each]) => [name, each.kind, each.route, hashShape(each.input), hashShape(each.output)])
+  ])
+}
+
+function describeParts(shape: Shape, hash: (nested: Shape | undefined) => string): unknown {
+  if (shape.kind === 'list') return [...shape.items, shape.rest].map(hash)
+  if (shape.kind !== 'object') return 'name' in shape && shape.name
+  const fields = Object.entries(shape.fields).map(([name, field]) => [name, hash(field)])
+  return [hashSet(fields), hash(shape.keys), hash(shape.rest)]
+}
+
+/** FNV-1a with 64 bits is enough, because a caller can choose any version anyway. A page without TLS has no `crypto.subtle`. */
+function hashSet(values: readonly unknown[]): string {
+  const text = [...new Set(values.map(each => JSON.stringify(each)))].sort().join()
+  let hash = 0xcbf29ce484222325n
+  for (let at = 0; at < text.length; at++)
+    hash = BigInt.asUintN(64, (hash ^ BigInt(text.charCodeAt(at))) * 0x100000001b3n)
+  return hash.toString(16).padStart(hashDigits, '0')
+}
