@@ -20,12 +20,19 @@ interface KeyedRequest {
   readonly send: (keyed: Keyed) => Promise<Answer | undefined>
 }
 
+/** The time that a retry may have spent on its way, in addition to the age that it states. */
+const transitMs = 10_000
+const secretKey = /^[\da-f]{32}$/
+
 /** Runs a request with an Idempotency-Key at most once. Each retry with the same key gets the first response. */
 export class Idempotency {
   readonly #store: KeyStore
   readonly #limits: HttpLimits
   readonly #log: Pick<Logger, 'warn'>
   readonly #running = new InFlightMap<string, Promise<void>>()
+  /** The newest responses that are too large for the store, by session. */
+  readonly #recent = new Map<string, NonNullable<KeyRecord['outcome']>>()
+  #recentBytes = 0
 
   constructor(store: KeyStore, limits: HttpLimits, log: Pick<Logger, 'warn'>) {
     this.#store = store
@@ -36,7 +43,7 @@ export class Idempotency {
   /** Answers a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
   async answer(exchange: Exchange, givenKey: string, request: KeyedRequest): Promise<void> {
     if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
-    const fingerprint = fingerprintOf(exchange, await exchange.readAll(this.#limits.jsonBytesMax))
+    const fingerprint = fingerprintOf(exchange, givenKey, await exchange.readAll(this.#limits.jsonBytesMax))
     const key = hash('sha256', givenKey, 'base64url')
     const id = `${exchange.caller} ${key}`
     const run = (): Promise<void> => this.#answerAlone(exchange, key, fingerprint, request)
@@ -53,6 +60,7 @@ export class Idempotency {
     const { caller } = exchange
     const known = await this.#store.get(caller, key).catch(this.#refuse)
     if (known !== undefined) return this.#repeat(exchange, known, fingerprint, request)
+    this.#assertNotEvicted(exchange)
     const session = await request.openSession()
     const record = await this.#store.begin(caller, key, fingerprint, session).catch(this.#refuse)
     // A failed write is safe here. The stored record still says that the request has started, so a retry will not run it again.
@@ -60,6 +68,7 @@ export class Idempotency {
     try {
       const answer = await request.send({ session, isRepeat: false })
       if (answer !== undefined && answer.body.byteLength <= this.#limits.keptBytesMax) await end(answer)
+      else if (answer && session && exchange.head.contract) this.#keepInMemory(session, answer)
     } catch (thrown) {
       if (thrown instanceof Refusal || (thrown instanceof CallError && thrown.detail.executed === 'no')) await end()
       throw thrown
@@ -67,7 +76,7 @@ export class Idempotency {
   }
 
   async #repeat(exchange: Exchange, known: KeyRecord, fingerprint: string, request: KeyedRequest): Promise<void> {
-    const { outcome, session } = known
+    const { session, outcome = this.#recent.get(session ?? '') } = known
     if (known.fingerprint !== fingerprint)
       throw new Refusal(
         'KeyReused',
@@ -87,6 +96,25 @@ export class Idempotency {
     }
   }
 
+  /** All public callers share one ring of keys, so a flood can evict a key between two attempts. */
+  #assertNotEvicted({ caller, head }: Exchange): void {
+    const age = head.headers['instar-retry-age']
+    if (age === undefined || !this.#store.hasEvictedWithin(caller, Number(age) + transitMs)) return
+    const message =
+      'This peer may have forgotten the Idempotency-Key. Read the data to see whether the request took effect.'
+    throw new CallError('SessionLost', { message, executed: 'unknown' })
+  }
+
+  #keepInMemory(session: string, answer: Answer): void {
+    this.#recent.set(session, this.#store.toOutcome(answer))
+    this.#recentBytes += answer.body.byteLength
+    for (const [oldest, outcome] of this.#recent) {
+      if (this.#recentBytes <= this.#limits.recentBytesMax) return
+      this.#recent.delete(oldest)
+      this.#recentBytes -= outcome.answer.body.byteLength
+    }
+  }
+
   readonly #warn = (thrown: unknown): void => {
     this.#log.warn(`an Idempotency-Key cannot be stored: ${messageOf(thrown)}`)
   }
@@ -98,7 +126,13 @@ export class Idempotency {
 }
 
 /** Hashes a request. The hash includes any credentials for the service, so that one user cannot get another user's stored response. */
-function fingerprintOf({ head: { verb, url, version, headers } }: Exchange, body: Buffer): string {
-  const head = JSON.stringify([verb, url, version, headers.authorization, headers.cookie])
+function fingerprintOf(
+  { head: { verb, url, version, contract, headers } }: Exchange,
+  key: string,
+  body: Buffer
+): string {
+  // A browser's cookies can change between two attempts, as in a login. The random key of the client over fetch is a credential itself.
+  const owner = contract && secretKey.test(key) ? [contract.fingerprint] : [headers.authorization, headers.cookie]
+  const head = JSON.stringify([verb, url, version, ...owner])
   return createHash('sha256').update(head).update(body).digest('base64url')
 }

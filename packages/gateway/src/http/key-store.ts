@@ -9,6 +9,8 @@ export interface KeyRecord {
   readonly fingerprint: string
   /** The position of the key in the ring buffer of the caller's keys. */
   readonly slot: number
+  /** The wall clock time of the first attempt. Instar 0.4.0 does not write it. */
+  readonly atMs?: number
   /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
   readonly session?: string | undefined
   /** The stored response. `version` is the version that was running then, and `backs` counts this peer's earlier rollbacks. */
@@ -25,7 +27,7 @@ type Change = readonly [key: string, value: unknown]
 
 /**
  * Stores the newest Idempotency-Keys of each caller in a ring buffer, where a new key replaces the oldest one. The database has the entries
- * `history`, `<caller>!next`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
+ * `history`, `<caller>!next`, `<caller>!evicted`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
  */
 export class KeyStore {
   readonly #keysMax: number
@@ -67,21 +69,31 @@ export class KeyStore {
     const next = (slot + 1) % this.#keysMax
     this.#nextSlots.set(caller, next)
     const oldest = this.#read(`${caller}!slot!${slot}`) as string | undefined
-    const record = { fingerprint, slot, session }
-    const changes: Change[] = oldest === undefined ? [] : [[`${caller}!key!${oldest}`, undefined]]
+    const record = { fingerprint, slot, session, atMs: Date.now() }
+    const changes = oldest === undefined ? [] : this.#toEviction(caller, oldest)
     changes.push([`${caller}!key!${key}`, record], [`${caller}!slot!${slot}`, key], [`${caller}!next`, next])
     await this.#write(changes, true)
     return record
+  }
+
+  /** Whether the store has evicted a key of this caller that was at most `ageMs` old. */
+  hasEvictedWithin(caller: string, ageMs: number): boolean {
+    return Date.now() - ageMs <= ((this.#read(`${caller}!evicted`) as number | undefined) ?? -Infinity)
   }
 
   /** Stores the response to a request. If the request definitely did not run, pass no response: this frees its key. */
   async end(caller: string, key: string, record: KeyRecord, answer: Answer | undefined): Promise<void> {
     const slot = `${caller}!slot!${record.slot}`
     if (this.#read(slot) !== key) return
-    const { running: version, backs } = this.#historyNow()
-    const ended = answer && { ...record, outcome: { answer, version, backs: backs.length } }
+    const ended = answer && { ...record, outcome: this.toOutcome(answer) }
     const changes: Change[] = [[`${caller}!key!${key}`, ended]]
     await this.#write(answer === undefined ? [...changes, [slot, undefined]] : changes, false)
+  }
+
+  /** Marks a response with the running version, for `hasRolledBack`. */
+  toOutcome(answer: Answer): NonNullable<KeyRecord['outcome']> {
+    const { running: version, backs } = this.#historyNow()
+    return { answer, version, backs: backs.length }
   }
 
   /** Records the running version if it has changed. Call it whenever the version may have changed. */
@@ -108,6 +120,14 @@ export class KeyStore {
 
   async close(): Promise<void> {
     await this.#db.close()
+  }
+
+  #toEviction(caller: string, key: string): Change[] {
+    const entry = `${caller}!key!${key}`
+    return [
+      [entry, undefined],
+      [`${caller}!evicted`, (this.#read(entry) as KeyRecord | undefined)?.atMs]
+    ]
   }
 
   #historyNow(): RollbackRecord {

@@ -34,7 +34,9 @@ export const defaultHttpLimits = {
   /** The number of Idempotency-Keys that the peer keeps for each caller. */
   keysMax: 50_000,
   /** The maximum size of a response body that is stored for an Idempotency-Key. */
-  keptBytesMax: 8 * 1024
+  keptBytesMax: 8 * 1024,
+  /** The total size of the larger responses that the peer keeps in memory for the retries of the client over fetch. */
+  recentBytesMax: 16 * mebibyte
 }
 
 export type HttpLimits = Readonly<typeof defaultHttpLimits>
