@@ -123,7 +123,7 @@ export class SharedStream {
 
   /** After a temporary error of one watch, the stream serves the others until the next attempt. */
   #onError(watches: readonly Watch[], error: CallError): void {
-    if (isRetryable(error.code) || error.code === 'DeadlineExceeded') {
+    if (isRetryable(error.code) || error.detail.retryAfterMs !== undefined) {
       if (this.#nextAttempt !== undefined) return
       this.#nextAttempt = setTimeout(this.reconnect, backoffMs(this.#failures++, error))
       return this.#report(error)

@@ -146,7 +146,7 @@ export class EventStream {
     feed.subscription?.close()
     this.#feeds.delete(feed)
     if (this.#isShared || (this.#init.exchange.response.headersSent && !isTemporary(error)))
-      this.#write(`event: problem${feed.suffix}\ndata: ${Buffer.from(toProblem(error).body).toString()}\n`)
+      this.#write(`event: problem${feed.suffix}\ndata: ${toProblemData(error)}\n\n`)
     if (this.#feeds.size === 0) this.end(error)
   }
 
@@ -173,7 +173,15 @@ export function toReconnection(verb: string | undefined, error: unknown): Answer
   return { status: 200, headers: streamHeaders, body }
 }
 
+/** An event has no header Retry-After, so a field marks a temporary error. */
+function toProblemData(error: CallError): string {
+  const problem = JSON.parse(Buffer.from(toProblem(error).body).toString()) as object
+  return JSON.stringify(isTemporary(error) ? { ...problem, retryAfterMs: error.detail.retryAfterMs ?? 0 } : problem)
+}
+
 function isTemporary({ code, detail }: CallError): boolean {
+  // The query would crash the host again after each ban.
+  if (code === 'MethodBanned') return false
   return isRetryable(code) || code === 'DeadlineExceeded' || detail.retryAfterMs !== undefined
 }
 
