@@ -3,6 +3,8 @@ import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
 import { CallError, crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
 import { headsOf } from '@instar/signer'
 import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
+import { parseProblem } from '../../../packages/client/dist/fetch/transport.js'
+import { parseWatchedQueries } from '../../../packages/gateway/dist/http/fetch-protocol.js'
 import { readLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
 import { parseRequestHead } from '../../../packages/gateway/dist/http/request-head.js'
@@ -203,6 +205,19 @@ function diskDecoders(heads: object): readonly Decoder[] {
         return fromHttpRequest(pathPattern('/notes/{id}'), head.url, undefined)
       },
       mayThrow: thrown => thrown instanceof CallError && thrown.code === 'InvalidInput'
+    },
+    {
+      name: 'watched queries in tagged JSON',
+      covers: ['gateway:parseWatchedQueries', 'simulator-runtime:parseTaggedJson'],
+      seeds: [seed([{ method: 'list', args: ['$date:5', '$bytes:AP8=', { a: '$bigint:7' }], lastEventId: 'a' }])],
+      decode: bytes => parseWatchedQueries(Buffer.from(bytes).toString()),
+      mayThrow: thrown => thrown instanceof CallError && thrown.code === 'InvalidInput'
+    },
+    {
+      name: 'problem JSON',
+      covers: ['client:parseProblem'],
+      seeds: [seed({ status: 410, code: 'Retired', detail: 'gone', executed: 'no', served: [2, 2] })],
+      decode: bytes => parseProblem(Buffer.from(bytes).toString())?.detail
     },
     {
       name: 'fault words',

@@ -1,0 +1,172 @@
+// The client over fetch and a real listener, in front of a fake host.
+
+import { gzipSync } from 'node:zlib'
+import { createClient, type FetchClientOptions } from '@instar/client/fetch'
+import { CallError } from '@instar/core'
+import { fromEnvelope, toEnvelope } from '@instar/host'
+import { command, defineContract, get, json, query, type Contract } from '@instar/simulator-runtime'
+import { decodeValue, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { fingerprintContract } from '@instar/simulator-runtime/web'
+import { build } from 'esbuild'
+import { expect, test } from 'vitest'
+import * as z from 'zod'
+import { startListener } from '../../packages/gateway/test/http-listener.js'
+import { createSubscriptions, toRoutes } from '../../packages/gateway/test/watched-class.js'
+
+const notes = defineContract('Notes', {
+  echo: command(z.tuple([z.unknown()]), z.unknown()),
+  logIn: command(z.tuple([]), z.void()),
+  refuse: command(z.tuple([]), z.void()),
+  version: query(z.tuple([]), z.int()),
+  read: get('/notes/{id}', z.unknown()),
+  newest: get('/notes/newest', z.unknown())
+})
+const extended = defineContract('Notes', { ...notes.methods, size: query(z.tuple([]), z.int()) })
+const values = [new Date(5), 2n ** 63n, new Uint8Array([0, 255]), undefined, NaN, '$date:5', { a: undefined }, null]
+
+function toFacades(...contracts: Contract[]) {
+  return contracts.map((contract, at) => ({
+    ...({ revision: at + 1, role: at === 0 ? 'object' : 'future', className: 'Notes', implementation: '' } as const),
+    fingerprint: fingerprintContract(contract),
+    methods: Object.entries(contract.methods).map(([name, { kind, http }]) => ({ name, kind, ...(http && { http }) }))
+  }))
+}
+
+async function start(limits: Parameters<typeof startListener>[0] = {}) {
+  const { subscribe, opened } = createSubscriptions()
+  const serving = { running: 1, facades: toFacades(notes), ...toRoutes([1]) }
+  const ran: string[] = []
+  const { port } = await startListener({
+    ...{ subscribe, serving, settings: { public: true }, ...limits },
+    async router(_caller, { method, version }, body) {
+      if (method === openSessionMethod) return toEnvelope(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
+      ran.push(method)
+      if (method === 'logIn') return toEnvelope(303, ['set-cookie', 'a=1', 'location', '/'], encodeValue(undefined))
+      if (method === 'refuse')
+        throw new CallError('Failed', { message: '', http: { status: 503, headers: [], body: 'no' } })
+      const [argument = version] = decodeValue(fromEnvelope(body)[2]) as unknown[]
+      return toEnvelope(200, [], encodeValue(argument))
+    }
+  })
+  const url = `http://127.0.0.1:${port}`
+  const connect = (options?: FetchClientOptions) => createClient(notes, { url, ...options })
+  return { url, connect, client: connect(), ran, opened, serve: (next: object) => Object.assign(serving, next) }
+}
+
+/** The first response gets lost, and each attempt has another cookie. */
+function loseFirstResponse(meanwhile?: () => unknown): FetchClientOptions {
+  let attempts = 0
+  return {
+    async fetch(url, init) {
+      const headers = new Headers(init.headers)
+      headers.set('cookie', `attempt=${++attempts}`)
+      const response = await fetch(url, { ...init, headers })
+      if (attempts > 1) return response
+      await meanwhile?.()
+      throw new TypeError('offline')
+    }
+  }
+}
+
+async function bundleForBrowser(contents: string): Promise<string> {
+  const { outputFiles } = await build({
+    stdin: { contents, resolveDir: import.meta.dirname },
+    ...{ bundle: true, minify: true, platform: 'browser', format: 'esm', external: ['validator'] },
+    write: false
+  })
+  return outputFiles.map(each => each.text).join('')
+}
+
+test.each(['client', 'simulator-runtime'])('a page with a contract from %s has under 10 kB', async name => {
+  const page = await bundleForBrowser(`
+    import { command, defineContract, flow, query } from '@instar/${name}'
+    import { createClient } from '@instar/client/fetch'
+    import { none } from 'validator'
+    createClient(defineContract('Page', { a: query(none, none), b: command(none, none), c: flow(none, none) }))`)
+  const routes = await bundleForBrowser(`export { del, get, json, patch, post, put } from '@instar/${name}'`)
+  expect(gzipSync(page).byteLength).toBeLessThan(10_000)
+  expect(page + routes).not.toMatch(/\b(Buffer|process|subtle|randomUUID)\b/)
+})
+
+test('bytes, dates, bigints and undefined keep their types, and other objects are refused', async () => {
+  const { client } = await start()
+  expect(await client.echo(values)).toStrictEqual(values)
+  await expect(client.echo(new Map())).rejects.toMatchObject({ code: 'InvalidInput', detail: { executed: 'no' } })
+})
+
+test('a path parameter cannot select another route', async () => {
+  const { client } = await start()
+  expect(await client.read({ id: 'a/b', query: { q: '$' } })).toEqual({ id: 'a/b', query: { q: '$' } })
+  for (const id of ['newest', '..']) await expect(client.read({ id })).rejects.toMatchObject({ code: 'InvalidInput' })
+})
+
+test('a client calls the version of its contract, follows it through patches, and ends with Retired', async () => {
+  const { url, client, serve } = await start()
+  await expect(createClient(extended, { url }).version()).rejects.toMatchObject({ code: 'UnknownVersion' })
+  serve({ facades: toFacades(notes, extended), ...toRoutes([1], [2]) })
+  const newer = createClient(extended, { url })
+  expect([await client.version(), await newer.version()]).toEqual([1, 2])
+  serve({ running: 3, ...toRoutes([1, 'retired'], [2, 'retired'], [2]) })
+  expect(await newer.version()).toBe(3)
+  await expect(client.version()).rejects.toMatchObject({ code: 'Retired' })
+})
+
+test('contracts that look the same need a version, except in a page that was already open', async () => {
+  const { url, client, connect, serve } = await start()
+  await client.version()
+  serve({ facades: toFacades(notes, notes), ...toRoutes([1], [2]) })
+  await expect(connect().version()).rejects.toThrow('versions 1 and 2 of Notes look the same')
+  expect([await client.version(), await connect({ version: 2 }).version()]).toEqual([1, 2])
+  expect(() => createClient(defineContract('A', { a: get('/a', json()) }), { url })).toThrow('pass { version }')
+})
+
+test('a retried command runs once, despite another cookie and a large response', async () => {
+  const { connect, ran } = await start()
+  expect(await connect(loseFirstResponse()).echo('x'.repeat(100_000))).toHaveLength(100_000)
+  expect(ran).toEqual(['echo'])
+})
+
+test('a retry does not run again after other callers have evicted its key', async () => {
+  const { client, connect, ran } = await start({ keysMax: 1 })
+  const call = connect(loseFirstResponse(() => client.logIn())).echo(1)
+  await expect(call).rejects.toMatchObject({ code: 'SessionLost', detail: { executed: 'unknown' } })
+  expect(ran).toEqual(['echo', 'logIn'])
+})
+
+test('a refusal after a lost response says that the command may have run', async () => {
+  const { connect } = await start()
+  const refusal = (executed: string) => ({ code: 'NotAdmitted', detail: { executed } })
+  await expect(connect({ token: 'bad' }).echo(1)).rejects.toMatchObject(refusal('no'))
+  await expect(connect({ token: 'bad', ...loseFirstResponse() }).echo(1)).rejects.toMatchObject(refusal('unknown'))
+})
+
+test("the service's own status 503 is Failed, and a program is refused", async () => {
+  const { client, connect } = await start()
+  await expect(client.refuse()).rejects.toMatchObject({ code: 'Failed', detail: { http: { status: 503, body: 'no' } } })
+  const url = `http://127.0.0.1:${(await startListener()).port}`
+  await expect(connect({ url }).version()).rejects.toMatchObject({ code: 'Disallowed' })
+})
+
+test('one failed watch leaves the others open, and they subscribe again after a login', async () => {
+  const { client, opened } = await start()
+  const events = client.read.watch([{ id: 1 }])
+  const both = Promise.allSettled([client.version.watch().next(), events.next()])
+  const [failing, working] = await Promise.all([opened(0), opened(1)])
+  const value = [...values, 'é'.repeat(100_000)]
+  failing.push(new CallError('Failed', { message: 'log in first' }))
+  working.push(value, { isReset: true })
+  expect(await both).toMatchObject([{ reason: { code: 'Failed' } }, { value: { value: { value, isReset: true } } }])
+  await client.logIn()
+  expect((await opened(2)).request).toMatchObject({ header: { method: 'read' }, lastEventId: 'a' })
+  await events.return?.()
+})
+
+test('a watch tries again after an error that a rollback can end', async () => {
+  const { client, opened } = await start()
+  const events = client.version.watch()
+  const first = events.next()
+  await opened(0).then(each => each.push(new CallError('OutOfContract', { message: 'on trial', retryAfterMs: 1 })))
+  await opened(1).then(each => each.push(7))
+  expect((await first).value).toMatchObject({ value: 7 })
+  await events.return?.()
+})
