@@ -43,6 +43,7 @@ async function tried(
   const outgoing = new Outgoing({
     self: 'sender',
     pool: { get: () => Promise.resolve({ channel: { request } }) } as unknown as OutgoingInit['pool'],
+    subscribe: () => expect.unreachable(),
     router: () => Promise.reject(new Error('the sender does not call itself')),
     routes: () => ({ entries, served: undefined, newest: log.length }),
     versionLog: () => log,

@@ -3,21 +3,27 @@ import {
   Caller,
   ChannelPool,
   greet,
+  offersSubscriptions,
   relayAddressOf,
   relayedAddress,
+  Watcher,
   withTimeout,
   type Call,
+  type CallerInit,
   type Greeted,
   type Hello,
   type RetryCounters
 } from '@instar/rpc'
-import type { AnyPeerOf, Contract, MethodKind, StubOf } from '@instar/simulator-runtime'
+import type { AnyPeerOf, ClientOf, Contract, MethodKind, WatchEvent, WatchOptions } from '@instar/simulator-runtime'
 import {
   callWithValues,
   contractMethod,
+  createClientStub,
   openSession,
   parseServedContract,
-  type ServedContract
+  watchWithValues,
+  type ServedContract,
+  type StubTransport
 } from '@instar/simulator-runtime/codec'
 import { proveToken } from '@instar/rpc/token'
 import { AddressBook } from './address-book.js'
@@ -35,7 +41,7 @@ export interface CallOptions {
 export interface ObjectOptions {
   /** The version of the contract, which is sent with every call (R1). */
   readonly version: number
-  /** Time limit of each call, including retries. Default: the client's `timeouts.callMs`. */
+  /** Time limit of each call and of the first result of `watch`, including retries. Default: the client's `timeouts.callMs`. */
   readonly deadlineMs?: number
 }
 
@@ -47,6 +53,13 @@ export interface UntypedCall extends DescribeOptions {
   readonly kind?: MethodKind
   /** Whether to retry after temporary errors. Default true. */
   readonly retry?: boolean
+}
+
+/** A query to watch without a contract. */
+export interface UntypedWatch extends ObjectOptions, WatchOptions {
+  readonly className: string
+  readonly method: string
+  readonly args: readonly unknown[]
 }
 
 /** Selects a contract: the one that `describe` returns, or the one that an {@link UntypedCall} uses. */
@@ -93,11 +106,13 @@ export class Client {
   readonly #timeouts: ClientTimeouts
   readonly #book = new AddressBook()
   readonly #pool = new ChannelPool({ open: (peer, signal) => this.#open(peer, signal) })
-  readonly #caller = new Caller({
+  readonly #callerInit: CallerInit = {
     reach: (peer, wait) => this.#pool.get(peer, wait),
     chainIdAt: createChainIds(this.#pool),
     openSession
-  })
+  }
+  readonly #caller = new Caller(this.#callerInit)
+  readonly #watcher = new Watcher(this.#callerInit)
   readonly #reconnecting: NodeJS.Timeout
   #hello: Hello
   #turn = 0
@@ -134,11 +149,11 @@ export class Client {
    *
    * @param peer a peer id, or a multiaddr with `/p2p/<peer id>`
    */
-  object<C extends Contract>(contract: C, peer: string, options: ObjectOptions): StubOf<C> {
+  object<C extends Contract>(contract: C, peer: string, options: ObjectOptions): ClientOf<C> {
     const id = this.#peerOf(peer)
-    return createStub(
+    return createClientStub(
       contract,
-      this.#callerOf(contract, options, () => [id])
+      this.#createTransport(contract.name, options, () => [id])
     )
   }
 
@@ -149,10 +164,10 @@ export class Client {
    * Each peer has its own state, so commands and flows are available only if they are marked `anyPeer`. All queries are available. Calling
    * any other method fails locally with `InvalidInput`.
    */
-  any<C extends Contract>(contract: C, options: ObjectOptions): StubOf<AnyPeerOf<C>> {
+  any<C extends Contract>(contract: C, options: ObjectOptions): ClientOf<AnyPeerOf<C>> {
     return createAnyPeerStub(
       contract,
-      this.#callerOf(contract, options, () => this.#candidates(contract.name, options.version))
+      this.#createTransport(contract.name, options, use => this.#candidates(contract.name, options.version, use))
     )
   }
 
@@ -168,6 +183,12 @@ export class Client {
       }
       return retry ? this.#caller.call(() => [peer], target) : this.#caller.send(peer, target)
     })
+  }
+
+  /** Watches a query without a contract. The iteration throws `CallError`. */
+  watch(peerOrAddress: string, query: UntypedWatch): AsyncIterableIterator<WatchEvent<unknown>> {
+    const peer = this.#peerOf(peerOrAddress)
+    return this.#createTransport(query.className, query, () => [peer]).watch(query.method, query.args, query)
   }
 
   /**
@@ -202,9 +223,10 @@ export class Client {
     return (await this.#pool.get(this.#peerOf(peer), options)).hello
   }
 
-  /** Ends all running calls and closes all connections. */
+  /** Ends all running calls and subscriptions, and closes all connections. */
   async close(): Promise<void> {
     clearInterval(this.#reconnecting)
+    this.#watcher.close()
     await this.#pool.close()
     await this.#dialler.stop()
   }
@@ -272,13 +294,23 @@ export class Client {
     return this.#book.learn(peerOrAddress) ?? peerOrAddress
   }
 
-  #callerOf(contract: Contract, object: ObjectOptions, peers: () => readonly string[]): CallMethod {
+  #createTransport(
+    className: string,
+    object: ObjectOptions,
+    peers: (use?: 'watch') => readonly string[]
+  ): StubTransport {
     const { version, deadlineMs: remainingMs = this.#timeouts.callMs } = object
-    const className = contract.name
-    return (method, kind, args) =>
-      callWithValues(`${className}.${method}`, args, bytes =>
-        this.#caller.call(peers, { className, version, method, kind, args: bytes, remainingMs })
-      )
+    const watched = { peers: () => peers('watch'), at: () => ({ className, version }), remainingMs }
+    return {
+      call: (method, kind, args) =>
+        callWithValues(`${className}.${method}`, args, bytes =>
+          this.#caller.call(peers, { className, version, method, kind, args: bytes, remainingMs })
+        ),
+      watch: (method, args, options) =>
+        watchWithValues(`${className}.${method}`, args, options, query =>
+          this.#watcher.watch({ ...watched, ...query, method })
+        )
+    }
   }
 
   /**
@@ -286,17 +318,20 @@ export class Client {
    *
    * @throws CallError Unreachable if no peer is known
    */
-  #candidates(className: string, version: number): readonly string[] {
+  #candidates(className: string, version: number, use?: 'watch'): readonly string[] {
     const all = this.#book.peers
       .filter(peer => this.#book.isMember(peer))
       .map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
     const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
-    const serving = ofClass.filter(
+    const able = use === 'watch' ? ofClass.filter(each => offersSubscriptions(each.hello)) : ofClass
+    // If all peers are too old, the attempt at one of them gives the reason.
+    const fitting = able.length > 0 ? able : ofClass
+    const serving = fitting.filter(
       ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]
     )
-    const live = ofClass.filter(each => each.hello !== undefined && !serving.includes(each))
+    const live = fitting.filter(each => each.hello !== undefined && !serving.includes(each))
     const first = serving.length === 0 ? 0 : this.#turn++ % serving.length
-    const rest = live.length > 0 || serving.length > 0 ? live : ofClass
+    const rest = live.length > 0 || serving.length > 0 ? live : fitting
     const best = [...serving.slice(first), ...serving.slice(0, first), ...rest].map(each => each.peer)
     if (best.length > 0) return best
     const message = `no peer is known that serves ${className} at version ${version}`
@@ -315,28 +350,15 @@ function toConnectError({ errors }: AggregateError): InstarError {
   })
 }
 
-export type CallMethod = (method: string, kind: MethodKind, args: readonly unknown[]) => Promise<unknown>
-
-/**
- * Creates an object with one function for each method of the contract. The functions have the types of the contract, but only the peer
- * validates arguments and results.
- */
-function createStub<C extends Contract>(contract: C, call: CallMethod): StubOf<C> {
-  const methods = Object.entries(contract.methods).map(([name, { kind }]) => [
-    name,
-    (...args: unknown[]) => call(name, kind, args)
-  ])
-  return Object.freeze(Object.fromEntries(methods)) as StubOf<C>
-}
-
-/** Like {@link createStub}, but for calls that may go to any peer. Rejects methods that require a specific peer. */
-function createAnyPeerStub<C extends Contract>(contract: C, call: CallMethod): StubOf<AnyPeerOf<C>> {
-  return createStub(contract as unknown as AnyPeerOf<C>, async (method, kind, args) => {
+/** Creates a stub for calls that may go to any peer. It rejects methods that require a specific peer. */
+function createAnyPeerStub<C extends Contract>(contract: C, { call, watch }: StubTransport): ClientOf<AnyPeerOf<C>> {
+  const callIfAllowed: StubTransport['call'] = async (method, kind, args) => {
     if (kind === 'query' || contract.methods[method]?.anyPeer === true) return call(method, kind, args)
     throw new CallError('InvalidInput', {
       message: `client.any does not send the ${kind} ${contract.name}.${method}, because each peer has its own state: choose a peer with client.object, or mark the ${kind} with { anyPeer: true } in the contract`
     })
-  })
+  }
+  return createClientStub(contract as unknown as AnyPeerOf<C>, { call: callIfAllowed, watch })
 }
 
 /** The cache is cleared when it has this many entries. */

@@ -3,10 +3,14 @@ import { defined, CallError } from '@instar/core'
 import {
   connectionParts,
   ChannelPool,
+  decodeOpening,
   encodeHello,
+  encodeUpdate,
   Libp2pTransport,
   greet,
+  pullMethod,
   rpcProtocol,
+  watchMethod,
   type CallHeader,
   type Hello
 } from '@instar/rpc'
@@ -33,7 +37,7 @@ export interface FakePeer {
 
 /**
  * Starts a fake peer on loopback with real libp2p. It records all calls, and answers each call with the call's arguments. It runs repeated
- * requests only once, and never forgets a session.
+ * requests only once, and never forgets a session. The only result of a watched query is the peer's id.
  */
 export async function startFakePeer(
   init: Partial<Hello> & { identity?: PrivateKey; port?: number } = {}
@@ -79,6 +83,10 @@ export async function startFakePeer(
     const refusal = peer.refuse(header)
     if (refusal !== undefined) throw refusal
     if (header.method === openSessionMethod) return encodeValue(randomBytes(16).toString('hex'))
+    if (header.method === pullMethod) return new Promise(() => undefined)
+    const opening = header.method === watchMethod ? decodeOpening(body) : undefined
+    if (opening?.verdict === 'accept')
+      return encodeUpdate({ ...opening.value, outcome: { id: 'a', bytes: encodeValue(peer.peerId), isReset: false } })
     const key = `${header.session} ${header.seq}`
     let result = header.session === undefined ? undefined : answers.get(key)
     if (result === undefined) {

@@ -37,6 +37,17 @@ export { Libp2pTransport } from './transport/libp2p-stream.js'
 export { SocketTransport } from './transport/socket.js'
 export { Tunnel, type Acceptor } from './tunnel/tunnel.js'
 export { TunnelSocket, type CallOutcome } from './tunnel/tunnel-socket.js'
+export {
+  decodeNumbers,
+  decodeOpening,
+  encodeUpdate,
+  pullMethod,
+  subscriptionsPerMessageMax,
+  unwatchMethod,
+  watchMethod,
+  type EncodedEvent
+} from './watch/messages.js'
+export { offersSubscriptions, Watcher, type WatchedCall } from './watch/watcher.js'
 
 /** The libp2p protocol id of calls between peers. Its number increases with each incompatible change of the format (§16). */
 export const rpcProtocol = '/instar/rpc/1'

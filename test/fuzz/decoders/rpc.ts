@@ -9,6 +9,14 @@ import { createPacketDecoder } from '../../../packages/rpc/dist/connection/packe
 import { FrameDecoder, frameKind } from '../../../packages/rpc/dist/frame/frame.js'
 import { encodeFrame } from '../../../packages/rpc/test/frame/encode-frame.js'
 import { encodeHello, parseHello } from '../../../packages/rpc/dist/hello/hello.js'
+import {
+  decodeNumbers,
+  decodeOpening,
+  decodeUpdates,
+  encodeNumbers,
+  encodeOpening,
+  encodeUpdate
+} from '../../../packages/rpc/dist/watch/messages.js'
 import { seed, type Decoder } from '../decoder.js'
 import { bytesOf } from '../keys.js'
 import type { FuzzedNetwork } from '../network.js'
@@ -72,6 +80,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       decode: bytes => decodeCallHeader(bytes, true)
     },
     { name: 'failure', covers: ['rpc:decodeFailure'], seeds: [failure], decode: bytes => decodeFailure(bytes).detail },
+    ...subscriptionDecoders,
     {
       name: 'goodbye',
       covers: ['rpc:parseGoodbye'],
@@ -207,3 +216,21 @@ function muxed(type: number, flag: number, id: number, length: number): Buffer {
   head.writeUInt32BE(length, 8)
   return head
 }
+
+const outcomes = [{ id: 'a1', bytes: Uint8Array.of(7), isReset: true }, new CallError('Retired', { message: 'gone' })]
+
+const subscriptionDecoders: readonly Decoder[] = [
+  {
+    name: 'opening of a subscription',
+    covers: ['rpc:decodeOpening'],
+    seeds: [encodeOpening({ number: 1, method: 'list', lastEventId: 'a1', args: Uint8Array.of(0x90) })],
+    decode: decodeOpening
+  },
+  {
+    name: 'updates of subscriptions',
+    covers: ['rpc:decodeUpdates'],
+    seeds: [Buffer.concat(outcomes.map((outcome, number) => encodeUpdate({ number, outcome })))],
+    decode: decodeUpdates
+  },
+  { name: 'ended subscriptions', covers: ['rpc:decodeNumbers'], seeds: [encodeNumbers([1, 2])], decode: decodeNumbers }
+]

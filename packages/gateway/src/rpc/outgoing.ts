@@ -8,9 +8,19 @@ import {
   supersederOf,
   versionsWithContract
 } from '@instar/core'
-import { Caller, type Call, type Channel, type ChannelPool, type RetryCounters } from '@instar/rpc'
+import {
+  Caller,
+  Watcher,
+  type Call,
+  type CallerInit,
+  type Channel,
+  type ChannelPool,
+  type RetryCounters
+} from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { type OutgoingCall } from '@instar/simulator-runtime/host'
+import type { Subscribe } from '../watch/subscription.js'
+import { ChannelSubscriptions } from './channel-subscriptions.js'
 import type { Router } from './router.js'
 
 export interface CallOut extends Omit<OutgoingCall, 'kind'>, Pick<Call, 'kind'> {
@@ -22,6 +32,7 @@ export interface OutgoingInit {
   readonly self: string
   readonly pool: Pick<ChannelPool, 'get'>
   readonly router: Router
+  readonly subscribe: Subscribe
   readonly routes: () => Routes
   readonly versionLog: () => VersionLog
   /** Returns the versions that a peer serves, according to its last announcement. */
@@ -34,6 +45,7 @@ const never = new AbortController().signal
 
 export class Outgoing {
   readonly counters: Readonly<RetryCounters>
+  readonly watcher: Watcher
   readonly #init: OutgoingInit
   readonly #caller: Caller
 
@@ -44,12 +56,18 @@ export class Outgoing {
       request: (header, args, { signal = never } = {}) =>
         router(self, header, args, { from: 'member', signal, remainingMs: header.remainingMs })
     }
+    const chainIdAt: CallerInit['chainIdAt'] = (_, version) => chainIdPrefix(versionLog(), version)
     this.#caller = new Caller({
       reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),
-      chainIdAt: (_, version) => chainIdPrefix(versionLog(), version),
+      chainIdAt,
       openSession
     })
     this.counters = this.#caller.counters
+    const channel = createOwnSubscriptions(init)
+    this.watcher = new Watcher({
+      reach: async (peer, options) => (peer === self ? { channel } : pool.get(peer, options)),
+      chainIdAt
+    })
   }
 
   /**
@@ -81,6 +99,13 @@ export class Outgoing {
       throw thrown
     })
   }
+}
+
+/** Stands in for a channel when this peer watches its own service. */
+function createOwnSubscriptions({ self, subscribe }: OutgoingInit): Pick<Channel, 'request'> {
+  const who = { caller: self, kind: 'member' } as const
+  const subscriptions = new ChannelSubscriptions(subscribe, () => who)
+  return { request: (header, body, { signal = never } = {}) => subscriptions.answer(who, header, body, signal) }
 }
 
 type Send = (at: CalledClass) => Promise<Uint8Array>

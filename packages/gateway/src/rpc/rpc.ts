@@ -10,10 +10,12 @@ import {
   rpcProtocol,
   type CallerLimits,
   type ChannelLimits,
+  type EncodedEvent,
   type FrameTransport,
   type Greeted,
   type Hello,
-  type RetryCounters
+  type RetryCounters,
+  type WatchedCall
 } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
@@ -21,6 +23,7 @@ import type { Access } from '../access/access.js'
 import type { Subscribe } from '../watch/subscription.js'
 import { Subscriptions, type SubscriptionsInit } from '../watch/subscriptions.js'
 import { CallRecord, type CallRecordInit } from './call-record.js'
+import { ChannelSubscriptions, isSubscriptionMethod } from './channel-subscriptions.js'
 import { Outgoing, type CallOut, type OutgoingInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
@@ -30,7 +33,7 @@ export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) 
 export interface RpcInit
   extends
     Omit<RouterInit & SubscriptionsInit, 'record'>,
-    Omit<OutgoingInit, 'self' | 'pool' | 'router'>,
+    Omit<OutgoingInit, 'self' | 'pool' | 'router' | 'subscribe'>,
     Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
@@ -68,6 +71,7 @@ export class Rpc {
   readonly #pool: ChannelPool
   readonly #outgoing: Outgoing
   readonly #peerOf = new WeakMap<Greeted, string>()
+  readonly #subscriptionsOf = new WeakMap<Greeted, ChannelSubscriptions>()
   #helloTimer: NodeJS.Timeout | undefined
   #sentHello = ''
 
@@ -91,13 +95,24 @@ export class Rpc {
       open: async (peer, signal) =>
         this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
     })
-    this.#outgoing = new Outgoing({ ...init, self: overlay.peerId, pool: this.#pool, router: this.router })
+    this.#outgoing = new Outgoing({
+      ...init,
+      self: overlay.peerId,
+      pool: this.#pool,
+      router: this.router,
+      subscribe: this.subscribe
+    })
     this.counters = this.#outgoing.counters
   }
 
   /** See `Outgoing.call`. */
   call(call: CallOut): Promise<Uint8Array> {
     return this.#outgoing.call(call)
+  }
+
+  /** Watches a query at this peer or another one, as a member. See `Watcher.watch`. The iteration ends when this peer stops. */
+  watch(query: WatchedCall): AsyncIterable<EncodedEvent> {
+    return this.#outgoing.watcher.watch(query)
   }
 
   /** Call it before the overlay starts. */
@@ -111,6 +126,9 @@ export class Rpc {
   async stop(): Promise<void> {
     clearTimeout(this.#helloTimer)
     this.subscriptions.stop()
+    // A waiting pull would delay the end of its channel.
+    this.#outgoing.watcher.close()
+    for (const greeted of this.#pool.all()) this.#subscriptionsOf.get(greeted)?.close()
     await this.#pool.close()
   }
 
@@ -154,6 +172,8 @@ export class Rpc {
     // The other end's credential decides what it gets, so wait for that.
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.guard(peer)
+    let theirHello: Hello
+    const subscriptions = new ChannelSubscriptions(this.subscribe, () => identify(theirHello))
     return greet({
       transport,
       name: peer,
@@ -163,21 +183,29 @@ export class Rpc {
       now: this.#init.now,
       // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
       onCall: (header, body, { cancellation, remainingMs }, theirs) => {
+        theirHello = theirs
         const who = identify(theirs)
-        if (!(who instanceof CallError))
-          return this.router(who.caller, header, body, {
-            from: who.kind,
-            signal: cancellation,
-            remainingMs,
-            token: who.token
-          })
-        this.#init.refusals?.count('call', who.code, peer, who.message)
-        return Promise.reject(who)
+        if (who instanceof CallError) {
+          this.#init.refusals?.count('call', who.code, peer, who.message)
+          return Promise.reject(who)
+        }
+        if (isSubscriptionMethod(header.method)) return subscriptions.answer(who, header, body, cancellation)
+        return this.router(who.caller, header, body, {
+          from: who.kind,
+          signal: cancellation,
+          remainingMs,
+          token: who.token
+        })
       },
-      onUpdate: hello => this.#init.onHello?.(peer, hello),
+      onUpdate: theirs => {
+        theirHello = theirs
+        this.#init.onHello?.(peer, theirs)
+      },
       ...defined({ limits: this.#init.limits, signal })
     }).then(greeted => {
       this.#noteFaults(peer, greeted)
+      this.#subscriptionsOf.set(greeted, subscriptions)
+      void greeted.channel.closed.then(() => subscriptions.close())
       // Resend the hello if it changed while the connection was being opened.
       this.#peerOf.set(greeted, peer)
       const newest = this.#helloFor(peer, greeted.hello)

@@ -1,6 +1,7 @@
 import { withTimeout } from '../channel/with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
+import type { Hello } from '../hello/hello.js'
 import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'
 import { backoffMs, CallError, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
 
@@ -23,7 +24,7 @@ export interface CallerInit {
   readonly reach: (
     peer: string,
     options: { readonly signal?: AbortSignal | undefined; readonly withinMs: number }
-  ) => Promise<{ readonly channel: Pick<Channel, 'request'> }>
+  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Hello }>
   /** Returns the peer's chain id for this version, if known. The chain id identifies the version's history (§6). */
   readonly chainIdAt: (peer: string, version: number) => string | undefined
   /** Uses `send` to open a session at a peer, and returns the session's name. Sessions deduplicate retried commands (§12). */
@@ -149,7 +150,7 @@ export function createRetryCounters(): RetryCounters {
 }
 
 /** Errors which mean that the call did not run and may succeed at another peer. */
-const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
+export const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
   'NotYet',
   'Upgrading',
   'Busy',
@@ -317,7 +318,7 @@ function delayBefore(retry: number, error: CallError, remainingMs: number, rando
 }
 
 /** Waits for `ms`. Returns false if the signal ended the pause early. */
-function sleep(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
+export function sleep(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
   return new Promise(resolve => {
     const onAbort = (): void => done(false)
     const timer = setTimeout(() => done(true), ms)

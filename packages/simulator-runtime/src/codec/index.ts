@@ -9,6 +9,7 @@ export {
   callWithValues,
   openSession
 } from './value-call.js'
+export { createClientStub, watchWithValues, type StubTransport } from './client-stub.js'
 export { decodeValue, encodeValue, InvalidInput, messageBytesMax } from './codec.js'
 export {
   contractMethod,

@@ -17,7 +17,11 @@ export async function callWithValues(
   send: (args: Uint8Array) => Promise<Uint8Array>,
   bytesMax = messageBytesMax
 ): Promise<unknown> {
-  const answer = await send(encodeArguments(method, args, bytesMax))
+  return toResult(method, await send(encodeArguments(method, args, bytesMax)))
+}
+
+/** Decodes the answer of a method. @throws CallError OutOfContract */
+export function toResult(method: string, answer: Uint8Array): unknown {
   try {
     return decodeValue(answer)
   } catch (thrown) {

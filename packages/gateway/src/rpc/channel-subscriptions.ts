@@ -1,0 +1,178 @@
+import { CallError, toCallerName, type Verdict } from '@instar/core'
+import {
+  decodeNumbers,
+  decodeOpening,
+  encodeUpdate,
+  pullMethod,
+  subscriptionsPerMessageMax,
+  unwatchMethod,
+  watchMethod,
+  type CallHeader,
+  type Cancellation
+} from '@instar/rpc'
+import type { Identified } from '../access/access.js'
+import type { Delivery, Subscribe, Subscription } from '../watch/subscription.js'
+
+/** A reply has further updates only up to this size, so that it does not delay the replies to commands. */
+const replyBytesMax = 256 * 1024
+
+/** Whether {@link ChannelSubscriptions} answers the calls of this method. */
+export function isSubscriptionMethod(method: string): boolean {
+  return method === pullMethod || method === watchMethod || method === unwatchMethod
+}
+
+/**
+ * The peer's end of all subscriptions of one channel. It takes their results only to answer a `$pull`, so a slow channel needs no
+ * queue, and all idle subscriptions together count as one running call.
+ */
+export class ChannelSubscriptions {
+  readonly #subscribe: Subscribe
+  readonly #identify: () => Identified | CallError
+  readonly #open = new Map<number, Subscription>()
+  /** The subscriptions that have a delivery, the longest waiting first. */
+  readonly #ready = new Set<number>()
+  /** Wakes each call that waits: the pull, and each `$watch` by its number. */
+  readonly #waiting = new Map<number | 'pull', () => void>()
+  /** The update that did not fit into the last reply. */
+  #leftOver: Uint8Array | undefined
+  #isClosed = false
+
+  /** @param identify checks the channel's credential as it is now */
+  constructor(subscribe: Subscribe, identify: () => Identified | CallError) {
+    this.#subscribe = subscribe
+    this.#identify = identify
+  }
+
+  /** Answers `$watch`, `$pull` or `$unwatch` of an admitted caller. @throws CallError */
+  async answer(who: Identified, header: CallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
+    this.#assertAwaited(signal)
+    if (header.method === watchMethod) return this.#watch(who, header, body, signal)
+    if (header.method === pullMethod) return this.#pull(signal)
+    for (const number of accepted(decodeNumbers(body))) this.#end(number)
+    return new Uint8Array()
+  }
+
+  /** Ends all subscriptions, and fails the waiting calls. Idempotent. */
+  close(): void {
+    this.#isClosed = true
+    for (const number of this.#open.keys()) this.#end(number)
+    this.#waiting.get('pull')?.()
+  }
+
+  async #watch(who: Identified, header: CallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
+    const { number, method, args, lastEventId } = accepted(decodeOpening(body))
+    if (this.#open.has(number))
+      throw new CallError('InvalidInput', { message: `subscription ${number} is open already` })
+    const { className, version, chainId, remainingMs } = header
+    const subscription = this.#subscribe(
+      {
+        ...{ caller: who.caller, from: who.kind, account: toAccount(who), args, lastEventId },
+        header: { className, version, chainId, method, remainingMs },
+        authorize: () => this.#authorize(who)
+      },
+      () => this.#onReady(number)
+    )
+    this.#open.set(number, subscription)
+    try {
+      for (;;) {
+        await this.#wait(number, signal)
+        this.#assertAwaited(signal)
+        if (this.#open.get(number) !== subscription) throw ended()
+        const first = subscription.take()
+        if (first instanceof CallError) throw first
+        if (first !== undefined) return encodeDelivery(number, first)
+      }
+    } catch (thrown) {
+      if (this.#open.get(number) === subscription) this.#end(number)
+      throw thrown
+    }
+  }
+
+  /** A new hello can bring another credential, which must not keep the subscriptions of a revoked one alive. */
+  #authorize({ caller }: Identified): Identified['token'] | CallError {
+    const who = this.#identify()
+    if (who instanceof CallError) return who
+    if (who.caller === caller) return who.token
+    return new CallError('NotAdmitted', { message: 'The credential of the caller has changed: subscribe again.' })
+  }
+
+  #onReady(number: number): void {
+    const wakeWatch = this.#waiting.get(number)
+    if (wakeWatch !== undefined) return wakeWatch()
+    this.#ready.add(number)
+    this.#waiting.get('pull')?.()
+  }
+
+  async #pull(signal: Cancellation): Promise<Uint8Array> {
+    for (;;) {
+      if (this.#waiting.has('pull')) throw new CallError('InvalidInput', { message: 'another pull is waiting already' })
+      const updates = this.#takeUpdates()
+      if (updates.length > 0) return Buffer.concat(updates)
+      await this.#wait('pull', signal)
+      this.#assertAwaited(signal)
+    }
+  }
+
+  #takeUpdates(): Uint8Array[] {
+    const updates = this.#leftOver === undefined ? [] : [this.#leftOver]
+    let bytes = this.#leftOver?.length ?? 0
+    this.#leftOver = undefined
+    for (const number of this.#ready) {
+      if (bytes >= replyBytesMax || updates.length === subscriptionsPerMessageMax) break
+      this.#ready.delete(number)
+      const delivery = this.#open.get(number)?.take()
+      if (delivery === undefined) continue
+      if (delivery instanceof CallError) this.#end(number)
+      const update = encodeDelivery(number, delivery)
+      bytes += update.length
+      if (bytes > replyBytesMax && updates.length > 0) this.#leftOver = update
+      else updates.push(update)
+    }
+    return updates
+  }
+
+  #end(number: number): void {
+    this.#open.get(number)?.close()
+    this.#open.delete(number)
+    this.#ready.delete(number)
+    this.#waiting.get(number)?.()
+  }
+
+  #wait(key: number | 'pull', signal: Cancellation): Promise<void> {
+    return new Promise(resolve => {
+      const wake = (): void => {
+        this.#waiting.delete(key)
+        signal.removeEventListener('abort', wake)
+        resolve()
+      }
+      this.#waiting.set(key, wake)
+      signal.addEventListener('abort', wake)
+    })
+  }
+
+  #assertAwaited(signal: Cancellation): void {
+    if (this.#isClosed || signal.aborted) throw ended()
+  }
+}
+
+/** A client can create any number of peer ids. So all clients of a token share one account, and so do all clients without a token. */
+function toAccount({ caller, kind, token }: Identified): string {
+  if (kind === 'member') return caller
+  // The name is that of HTTP, so that a token has one limit for both protocols.
+  return token === undefined ? 'public' : toCallerName({ kind: 'http', token: token.name })
+}
+
+function encodeDelivery(number: number, delivery: Delivery | CallError): Uint8Array {
+  if (delivery instanceof CallError) return encodeUpdate({ number, outcome: delivery })
+  const { result, isReset } = delivery
+  return encodeUpdate({ number, outcome: { id: result.id, bytes: result.bytes, isReset } })
+}
+
+function accepted<T>(message: Verdict<T>): T {
+  if (message.verdict === 'accept') return message.value
+  throw new CallError('InvalidInput', { message: message.detail })
+}
+
+function ended(): CallError {
+  return new CallError('Unreachable', { message: 'the subscription or its connection is closing' })
+}

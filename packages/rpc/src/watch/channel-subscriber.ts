@@ -1,0 +1,144 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { CallError, toCallError } from '@instar/core'
+import pLimit from 'p-limit'
+import type { CallHeader } from '../call/call-header.js'
+import type { Channel, RequestOptions } from '../channel/channel.js'
+import {
+  decodeUpdates,
+  encodeNumbers,
+  encodeOpening,
+  pullMethod,
+  subscriptionsPerMessageMax,
+  unwatchMethod,
+  watchMethod,
+  type EncodedEvent,
+  type Opening,
+  type Update
+} from './messages.js'
+
+/** A query to watch over one channel. */
+interface Query extends Omit<Opening, 'number'> {
+  readonly header: Pick<CallHeader, 'className' | 'version' | 'chainId' | 'remainingMs'>
+  /** Ends the subscription. */
+  readonly signal: AbortSignal
+  readonly onEvent: (event: EncodedEvent) => void
+}
+
+/** A `$watch` counts as a running call until the first result. This limit leaves most of the caller's quota to its commands. */
+const openingMax = 64
+const busyPauseMs = 50
+/** The peer routes neither `$pull` nor `$unwatch`. They have the longest deadline, because the channel's pings detect a dead peer. */
+const unroutedHeader = { className: '', version: 1, seq: 0, doneBelow: 0, remainingMs: 0xffffffff }
+
+/** The caller's end of all subscriptions of one channel. One outstanding `$pull` fetches the updates of all of them. */
+export class ChannelSubscriber {
+  readonly #channel: Pick<Channel, 'request'>
+  readonly #receivers = new Map<number, (outcome: Update['outcome']) => void>()
+  readonly #limit = pLimit(openingMax)
+  /** The ended subscriptions that the next `$unwatch` reports. */
+  readonly #ended: number[] = []
+  #pulling: AbortController | undefined
+  #lastNumber = 0
+
+  constructor(channel: Pick<Channel, 'request'>) {
+    this.#channel = channel
+  }
+
+  /** Resolves after the first event. `ended` resolves with the error that ends the subscription later. @throws CallError */
+  subscribe(query: Query): Promise<{ readonly ended: Promise<CallError> }> {
+    const deadlineMs = performance.now() + query.header.remainingMs
+    return this.#limit(() => this.#open(query, Math.ceil(deadlineMs - performance.now())))
+  }
+
+  async #open(
+    { header, signal, onEvent, ...opening }: Query,
+    remainingMs: number
+  ): Promise<{ ended: Promise<CallError> }> {
+    const number = (this.#lastNumber = (this.#lastNumber + 1) % 2 ** 32)
+    const body = encodeOpening({ ...opening, number })
+    const ended = Promise.withResolvers<CallError>()
+    const onAbort = (): void => receive(new CallError('Unreachable', { message: 'the subscription was closed here' }))
+    const receive = (outcome: Update['outcome']): void => {
+      if (!this.#receivers.has(number)) return
+      if (!(outcome instanceof CallError)) return onEvent(outcome)
+      signal.removeEventListener('abort', onAbort)
+      this.#close(number)
+      ended.resolve(outcome)
+    }
+    // The reply to a running pull can overtake the first result.
+    let early: Update['outcome'] | undefined
+    this.#receivers.set(number, outcome => (early = supersede(early, outcome)))
+    signal.addEventListener('abort', onAbort)
+    try {
+      const call = { ...header, method: watchMethod, seq: 0, doneBelow: 0, remainingMs }
+      for (const { outcome } of toUpdates(await this.#channel.request(call, body, { signal }))) receive(outcome)
+    } catch (thrown) {
+      receive(toCallError(thrown))
+      throw thrown
+    }
+    if (early !== undefined) receive(early)
+    if (this.#receivers.has(number)) {
+      this.#receivers.set(number, receive)
+      if (this.#pulling === undefined) void this.#pull()
+    }
+    return { ended: ended.promise }
+  }
+
+  async #pull(): Promise<void> {
+    const { signal } = (this.#pulling = new AbortController())
+    try {
+      while (!signal.aborted)
+        for (const { number, outcome } of toUpdates(await this.#request(pullMethod, new Uint8Array(), { signal })))
+          this.#receivers.get(number)?.(outcome)
+    } catch (thrown) {
+      if (signal.aborted) return
+      this.#pulling = undefined
+      // A reply may be lost, so no subscription can continue.
+      for (const receive of this.#receivers.values()) receive(toCallError(thrown))
+    }
+  }
+
+  #close(number: number): void {
+    this.#receivers.delete(number)
+    if (this.#ended.push(number) === 1) setImmediate(() => this.#reportEnded())
+    if (this.#receivers.size > 0) return
+    this.#pulling?.abort()
+    this.#pulling = undefined
+  }
+
+  #reportEnded(): void {
+    // The request fails only if the channel has ended or the caller is not admitted. The peer then ends the subscriptions itself.
+    while (this.#ended.length > 0)
+      this.#request(unwatchMethod, encodeNumbers(this.#ended.splice(0, subscriptionsPerMessageMax))).catch(
+        () => undefined
+      )
+  }
+
+  /** Retries while other calls use up the caller's quota. */
+  async #request(method: string, body: Uint8Array, options?: RequestOptions): Promise<Uint8Array> {
+    for (;;)
+      try {
+        return await this.#channel.request({ ...unroutedHeader, method }, body, options)
+      } catch (thrown) {
+        if (toCallError(thrown).code !== 'Busy') throw thrown
+        await delay(busyPauseMs)
+      }
+  }
+}
+
+/** Returns the outcome that replaces an unread one. Neither a reset nor an error gets lost. */
+export function supersede<Outcome extends Update['outcome']>(
+  unread: Outcome | undefined,
+  next: Outcome
+): Outcome | EncodedEvent {
+  if (unread instanceof CallError) return unread
+  return unread?.isReset === true && !(next instanceof CallError)
+    ? { id: next.id, bytes: next.bytes, isReset: true }
+    : next
+}
+
+function toUpdates(reply: Uint8Array): readonly Update[] {
+  const updates = decodeUpdates(reply)
+  if (updates.verdict === 'accept') return updates.value
+  throw new CallError('OutOfContract', { message: `the reply of the peer cannot be read: ${updates.detail}` })
+}

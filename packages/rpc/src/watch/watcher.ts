@@ -1,0 +1,135 @@
+import { backoffMs, CallError, dependsOnCode, isLaterRelease, shortPeer, toCallError } from '@instar/core'
+import type { CallHeader } from '../call/call-header.js'
+import { callWithRetry, errorsOfOnePeer, sleep, type CallerInit } from '../caller/caller.js'
+import type { Hello } from '../hello/hello.js'
+import type { EncodedEvent } from './messages.js'
+import { ChannelSubscriber, supersede } from './channel-subscriber.js'
+
+/** A query to watch, and the peers that may serve it. */
+export interface WatchedCall {
+  /** Returns the peers to try, best first. @throws CallError */
+  readonly peers: () => readonly string[]
+  /** Returns the class and version of the next attempt. @throws CallError */
+  readonly at: () => Pick<CallHeader, 'className' | 'version'>
+  readonly method: string
+  readonly args: Uint8Array
+  /** Time limit for the first result, including retries. */
+  readonly remainingMs: number
+  readonly lastEventId: string | undefined
+  /** Ends the iteration without an error. */
+  readonly signal: AbortSignal
+}
+
+/** The pause after a subscription has ended. It grows while subscriptions last less than the longest pause. */
+const pauses = { retryMinMs: 50, retryMaxMs: 2_000 }
+
+/** Whether a peer's release has subscriptions. An unknown release counts as new enough. */
+export function offersSubscriptions(hello: Hello | undefined): boolean {
+  return hello === undefined || !isLaterRelease('0.5.0', hello.instar)
+}
+
+/** Watches queries at peers, and subscribes again after temporary errors. Both peers and clients use it. */
+export class Watcher {
+  readonly #init: Pick<CallerInit, 'reach' | 'chainIdAt'>
+  readonly #subscribers = new WeakMap<object, ChannelSubscriber>()
+  readonly #closing = new AbortController()
+
+  constructor(init: Pick<CallerInit, 'reach' | 'chainIdAt'>) {
+    this.#init = init
+  }
+
+  /**
+   * Yields the first result, and then each reset and each result that differs. A slow loop gets only the newest one.
+   *
+   * @throws CallError. After the first result, it throws only errors that a retry cannot fix
+   */
+  async *watch(query: WatchedCall): AsyncGenerator<EncodedEvent, undefined> {
+    const left = new AbortController()
+    const signal = AbortSignal.any([query.signal, left.signal, this.#closing.signal])
+    const unread: { event?: EncodedEvent | undefined; error?: CallError } = {}
+    let wake: (() => void) | undefined
+    void this.#staySubscribed({ ...query, signal }, event => {
+      unread.event = supersede(unread.event, event)
+      wake?.()
+    }).catch((thrown: unknown) => {
+      unread.error = toCallError(thrown)
+      wake?.()
+    })
+    signal.addEventListener('abort', () => wake?.(), { once: true })
+    try {
+      for (let last: Uint8Array | undefined; !signal.aborted;) {
+        const { event, error } = unread
+        unread.event = undefined
+        if (event === undefined) {
+          if (error !== undefined) throw error
+          await new Promise<void>(resolve => (wake = resolve))
+        } else if (event.isReset || last === undefined || Buffer.compare(last, event.bytes) !== 0) {
+          last = event.bytes
+          yield event
+        }
+      }
+    } finally {
+      left.abort()
+    }
+  }
+
+  /** Ends all iterations without an error, also later ones. */
+  close(): void {
+    this.#closing.abort()
+  }
+
+  async #staySubscribed(query: WatchedCall, onEvent: (event: EncodedEvent) => void): Promise<void> {
+    const { signal } = query
+    let { lastEventId } = query
+    let lastPeer: string | undefined
+    // Each peer has its own state, so the subscription stays at its peer if it can.
+    const peers = () => query.peers().toSorted((a, b) => Number(b === lastPeer) - Number(a === lastPeer))
+    const subscribeAt = (peer: string, leftMs: number) =>
+      this.#subscribe(peer, { ...query, lastEventId, remainingMs: Math.min(leftMs, query.remainingMs) }, event => {
+        lastEventId = event.id
+        lastPeer = peer
+        onEvent(event)
+      }).catch((thrown: unknown) => {
+        throw lastPeer === undefined ? thrown : toRetryable(toCallError(thrown))
+      })
+    for (let failures = 0; !signal.aborted;) {
+      const deadlineMs = lastPeer === undefined ? query.remainingMs : Infinity
+      const { ended } = await callWithRetry(each => subscribeAt(each.peer, each.remainingMs), {
+        peers,
+        deadlineMs,
+        signal
+      })
+      const openedMs = performance.now()
+      const error = toRetryable(await ended)
+      // Another peer or version may still serve the query. If none does, the next round throws the refusal.
+      if (!errorsOfOnePeer.has(error.code) || query.signal.aborted) throw error
+      failures = performance.now() - openedMs < pauses.retryMaxMs ? failures + 1 : 1
+      await sleep(backoffMs(pauses, failures) * (0.5 + 0.5 * Math.random()), signal)
+    }
+  }
+
+  async #subscribe(
+    peer: string,
+    { peers, at, remainingMs, ...query }: WatchedCall,
+    onEvent: (event: EncodedEvent) => void
+  ): ReturnType<ChannelSubscriber['subscribe']> {
+    const { channel, hello } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
+    if (!offersSubscriptions(hello)) {
+      const message = `${shortPeer(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
+      // Now that this peer's release is known, `peers` may offer others instead.
+      throw new CallError(peers().includes(peer) ? 'UnknownMethod' : 'Unreachable', { message })
+    }
+    const subscriber = this.#subscribers.get(channel) ?? new ChannelSubscriber(channel)
+    this.#subscribers.set(channel, subscriber)
+    const { className, version } = at()
+    const header = { className, version, chainId: this.#init.chainIdAt(peer, version), remainingMs }
+    return subscriber.subscribe({ ...query, header, onEvent })
+  }
+}
+
+/** After its first result, a subscription also outlasts a timeout, and an error of code that a rollback may replace. */
+function toRetryable(error: CallError): CallError {
+  const { code, detail } = error
+  const isTemporary = code === 'DeadlineExceeded' || (dependsOnCode(code) && detail.retryAfterMs !== undefined)
+  return isTemporary ? new CallError('Unreachable', detail) : error
+}
