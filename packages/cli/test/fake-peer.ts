@@ -1,7 +1,14 @@
 import { buffer } from 'node:stream/consumers'
 import { defined, bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
 import { ControlServer } from '@instar/node'
-import type { ControlEvent, Garbage, NeighbourHeads, PeerControl, PeerStatus } from '@instar/node/control'
+import type {
+  ControlEvent,
+  Garbage,
+  NeighbourHeads,
+  PeerControl,
+  PeerStatus,
+  WatchedResult
+} from '@instar/node/control'
 import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/signer'
 import { pino } from 'pino'
 import { someOverview, someRollOut } from '../../node/test/operator/control/fake-peer-control.js'
@@ -28,6 +35,8 @@ export interface FakePeer extends PeerControl {
   /** Whether the peer keeps running after a request to stop. */
   stays: boolean
   callFailure: Error | undefined
+  /** The results of each coming subscription. Its stream ends after them, as at a restart. */
+  readonly watched: Array<Array<Pick<WatchedResult, 'result' | 'isReset' | 'id'> | Error>>
   readonly close: () => Promise<void>
 }
 
@@ -261,6 +270,13 @@ export async function startFakePeer(
       if (fake.callFailure !== undefined) throw fake.callFailure
       return { result: { echo: args }, peer: peer ?? self, version: version ?? 1, durationMs: 2 }
     },
+    async *watch({ peer = self, version, method, args, lastEventId }) {
+      fake.asked.push(`watch ${JSON.stringify([method, args, version, lastEventId])}`)
+      for (const event of fake.watched.shift() ?? []) {
+        if (event instanceof Error) throw event
+        yield { ...event, peer, class: 'Set', version: version ?? 1 }
+      }
+    },
     log: async ({ lines }) => ({ lines: [`${lines} lines were asked for`], next: '1.1' }),
     restart: async () => ({ names: [] }),
     exec: () => Promise.reject(new Error('the fake has no program')),
@@ -300,6 +316,7 @@ export async function startFakePeer(
     certificates: [],
     stays: false,
     callFailure: undefined,
+    watched: [],
     emit: event => listeners.forEach(listener => listener(event)),
     close: () => server.stop()
   }

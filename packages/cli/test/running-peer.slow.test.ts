@@ -319,3 +319,28 @@ describe('service dead-letters', () => {
     expect(code).toBe(expected)
   })
 })
+
+describe('call --watch', () => {
+  beforeEach(() => {
+    Object.assign(peer.changes, { instar: '0.5.0' })
+    return () => void Reflect.deleteProperty(peer.changes, 'instar')
+  })
+
+  it('prints one line for each new result, continues after a restart, and ends with the error', async () => {
+    const long = { result: [{ text: 'a\n'.repeat(100) }, Array<number>(200).fill(1)], isReset: false, id: 'a' }
+    peer.watched.push(
+      [long],
+      [long, { result: [], isReset: true, id: 'b' }, new CallError('Retired', { message: 'gone' })]
+    )
+    const { out, err } = await instar(folder, 'call', 'list', '7', '--watch')
+    expect(out).toMatch(/^.*(1, ){199}.*\n\[\] {2}\(reset: the state has gone back\)\n$/)
+    expect(err).toBe('Waiting for the local peer to restart…\ninstar: gone (Retired)\n')
+    expect(peer.asked).toEqual(['watch ["list",[7],null,null]', 'watch ["list",[7],1,"a"]'])
+  })
+
+  it('refuses a missing method and a peer of 0.4.0', async () => {
+    expect((await instar(folder, 'call', '--watch')).err).toContain('--watch needs the name of a query')
+    Object.assign(peer.changes, { instar: '0.4.0' })
+    expect((await instar(folder, 'call', 'list', '--watch')).err).toContain('runs Instar 0.4.0, which cannot watch')
+  })
+})

@@ -21,7 +21,9 @@ export type {
   HoldTarget,
   NeighbourHeads,
   Submission,
-  TrustDocuments
+  TrustDocuments,
+  WatchedResult,
+  WatchQuery
 } from './operator/schema/control-types.js'
 export type { RehearsalReport } from './engine/state-rehearsals.js'
 export type { PeerControl } from './operator/control/peer-control.js'

@@ -1,7 +1,23 @@
+import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
-import { defined, durationWords, InstarError, maybeParseJson, noClass, shortPeer, type Json } from '@instar/core'
-import { toJsonText, type ContractRequest, type DescribedContract } from '@instar/node/control'
+import {
+  defined,
+  durationWords,
+  InstarError,
+  isLaterRelease,
+  maybeParseJson,
+  noClass,
+  shortPeer,
+  type Json
+} from '@instar/core'
+import {
+  toJsonText,
+  type ContractRequest,
+  type DescribedContract,
+  type WatchedResult,
+  type WatchQuery
+} from '@instar/node/control'
 import type { Client } from '@instar/client'
 import { readInputFile } from '../files.js'
 import type { Command } from '../command.js'
@@ -12,12 +28,14 @@ import type { PeerOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import { keepColours, type Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
+import { watchAcrossRestarts } from '../control/watch-query.js'
 
 interface Options extends PeerOptions {
   readonly ticket?: string
   readonly peer?: string
   readonly atVersion?: number
   readonly class?: string
+  readonly watch?: true
 }
 
 /** Extra time to wait after the call's timeout, so that the peer's own timeout error can arrive. */
@@ -45,6 +63,10 @@ export function addCall(program: Command): void {
     )
     .option('--class <name>', 'call any reachable peer that runs this class')
     .option('--ticket <file>', 'call without a local peer, with the ticket in this file; - reads standard input')
+    .option(
+      '--watch',
+      'print one line for each new result of a query, until Ctrl-C; --timeout limits only the wait for the first'
+    )
     .notWith('--ticket', ['--data'])
     .examples(
       'instar call insert 7',
@@ -52,9 +74,11 @@ export function addCall(program: Command): void {
       'instar call insertColor 7 red --at-version 2',
       `instar call put '{"key":"a"}' --json`,
       'instar call --at-version 2',
+      'instar call size --watch',
       'instar call contains 7 --ticket shop.ticket'
     )
     .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
+      if (options.watch) return watch(method, args.map(parseArgument), options, io)
       if (method === undefined) {
         const contract = await ask(options, io, (client, target) => client.contract(target))
         io.result(contract, () => contractText(contract, io))
@@ -75,6 +99,47 @@ export function addCall(program: Command): void {
   command.timeout('10s')
 }
 
+async function watch(method: string | undefined, args: readonly Json[], options: Options, io: Io): Promise<void> {
+  if (method === undefined)
+    throw new InstarError('BadInput', '--watch needs the name of a query: `instar call` without it lists the methods.')
+  const query = { method, args, timeoutMs: options.timeout, version: options.atVersion, class: options.class }
+  if (options.ticket !== undefined)
+    return askAsClient(options.ticket, options, io, client => printResults(signal => client.watch(query, signal), io))
+  const status = await withPeer(options, io, client =>
+    options.peer === undefined ? client.status() : client.wholeStatus()
+  )
+  if (isLaterRelease('0.5.0', status.instar))
+    throw new InstarError(
+      'OtherRelease',
+      `The local peer runs Instar ${status.instar}, which cannot watch queries: update it to 0.5.0 or later.`
+    )
+  const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, status)
+  const patient = { ...options, timeout: options.timeout + graceMs }
+  return printResults(signal => watchAcrossRestarts({ ...query, peer }, patient, io, signal), io)
+}
+
+/** Prints one line for each result, until Ctrl-C. */
+async function printResults(results: (signal: AbortSignal) => AsyncIterable<WatchedResult>, io: Io): Promise<void> {
+  const interrupted = new AbortController()
+  const { signal } = interrupted
+  const stopListening = io.onInterrupt(() => interrupted.abort())
+  // A shortened result could hide its change.
+  const wholeLine = { depth: null, maxArrayLength: null, maxStringLength: null, breakLength: Infinity, compact: true }
+  try {
+    for await (const event of results(signal)) {
+      io.result(event, () => {
+        const result = keepColours(inspect(event.result, { ...wholeLine, colors: io.hasColours }))
+        return event.isReset ? `${result}  ${io.style('yellow', '(reset: the state has gone back)')}` : result
+      })
+      if (io.streams?.stdout.writableNeedDrain === true) await once(io.streams.stdout, 'drain', { signal })
+    }
+  } catch (thrown) {
+    if (!signal.aborted) throw thrown
+  } finally {
+    stopListening()
+  }
+}
+
 /** Makes a request to the peer, version and class that the options select. */
 function ask<T>(options: Options, io: Io, request: Request<T>): Promise<T> {
   if (options.ticket !== undefined) return askAsClient(options.ticket, options, io, request)
@@ -85,21 +150,27 @@ function ask<T>(options: Options, io: Io, request: Request<T>): Promise<T> {
 }
 
 type Calls = Pick<ControlClient, 'call' | 'contract'>
-type Request<T> = (client: Calls, target: ContractRequest) => Promise<T>
+type TicketCalls = Calls & { watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedResult> }
+type Request<T, Through = Calls> = (client: Through, target: ContractRequest) => Promise<T>
 
-async function askAsClient<T>(file: string, options: Options, io: Io, request: Request<T>): Promise<T> {
+async function askAsClient<T>(file: string, options: Options, io: Io, request: Request<T, TicketCalls>): Promise<T> {
   const ticket = await readTicket(file, io)
   const { connect } = await import('@instar/client')
   const client = await connect({ ticket, timeouts: { connectMs: options.timeout, callMs: options.timeout } })
   try {
     const { peer, running = 1 } = await choosePeer(client, options)
     const at = { version: options.atVersion ?? running, ...defined({ className: options.class }) }
-    const calls: Calls = {
+    const calls: TicketCalls = {
       contract: async () => ({ ...(await client.describe(peer, at)), peer }),
       async call({ method, args }) {
         const startedMs = performance.now()
         const result = JSON.parse(toJsonText(await client.call(peer, { ...at, method, args }))) as Json
         return { peer, version: at.version, durationMs: performance.now() - startedMs, result }
+      },
+      async *watch({ method, args }, signal) {
+        const { class: className = '' } = await client.hello(peer, { signal })
+        for await (const { value, ...event } of client.watch(peer, { ...at, className, method, args, signal }))
+          yield { result: JSON.parse(toJsonText(value)) as Json, ...event, peer, class: className, version: at.version }
       }
     }
     return await request(calls, { timeoutMs: options.timeout })

@@ -76,11 +76,14 @@ export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Pr
     try {
       return await operation()
     } catch (thrown) {
-      // Each start of the peer has a new secret, so access can be denied for a moment.
-      const isAway = /^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))
-      if (!isAway || io.now() - (sinceMs ?? Infinity) > restartMsMax) throw thrown
+      if (!isPeerAway(thrown) || io.now() - (sinceMs ?? Infinity) > restartMsMax) throw thrown
       if (sinceMs === undefined) io.line('Waiting for the local peer to restart…')
       sinceMs ??= io.now()
       await setTimeout(500)
     }
+}
+
+/** Whether a restart of the local peer can cause this error. Each start has a new secret, so access can be denied for a moment. */
+export function isPeerAway(thrown: unknown): boolean {
+  return /^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))
 }

@@ -11,7 +11,8 @@ import {
   isCallErrorCode,
   type CallErrorDetail,
   type ErrorCode,
-  instarVersion
+  instarVersion,
+  unlessAborted
 } from '@instar/core'
 import {
   fromBase64,
@@ -53,6 +54,8 @@ import {
   type Submission,
   type TimerTarget,
   type TrustDocuments,
+  type WatchedResult,
+  type WatchQuery,
   type Why
 } from '@instar/node/control'
 
@@ -139,6 +142,11 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       ask('POST', '/v1/rehearsals', version === undefined ? {} : { version }),
     contract: (request: ContractRequest): Promise<DescribedContract> => ask('GET', `/v1/contract?${toQuery(request)}`),
     call: (call: CallRequest): Promise<CallAnswer> => ask('POST', '/v1/calls', { ...call } as Json),
+    /** Returns the results of a query, which end when the peer stops. Once the first one has arrived, only `until` cancels them. */
+    async watch(query: WatchQuery, until: AbortSignal): Promise<AsyncIterable<WatchedResult>> {
+      const response = send({ ...access, method: 'POST', path: '/v1/watch', signal: until }, { ...query } as Json)
+      return untilError(readEvents(await (signal === undefined ? response : unlessAborted(response, signal))))
+    },
     catchUp: async (): Promise<readonly NeighbourHeads[]> =>
       (await ask<{ peers: NeighbourHeads[] }>('POST', '/v1/catch-up')).peers,
     async trustDocuments(): Promise<TrustDocuments> {
@@ -178,7 +186,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     stop: (): Promise<void> => ask('POST', '/v1/stop'),
     /** Yields the status of the peer, and then all later events. Ends when the peer stops. */
     async *events(): AsyncGenerator<ControlEvent> {
-      yield* readEvents(await open('GET', '/v1/events'))
+      yield* readEvents<ControlEvent>(await open('GET', '/v1/events'))
     }
   }
 }
@@ -247,7 +255,7 @@ function toQuery(fields: object): string {
 const dataMark = 'data: '
 
 /** Reads server-sent events. The peer writes each event on one line, so this simple parser is sufficient. */
-async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent> {
+async function* readEvents<Event>(stream: Readable): AsyncGenerator<Event> {
   // The stream fails when the peer stops. The loop below handles that error; this listener prevents a crash after the loop has ended.
   stream.on('error', () => undefined)
   stream.setEncoding('utf8')
@@ -256,11 +264,17 @@ async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent> {
     for await (const chunk of stream) {
       const lines = (rest + String(chunk)).split('\n')
       rest = lines.pop() ?? ''
-      for (const line of lines)
-        if (line.startsWith(dataMark)) yield JSON.parse(line.slice(dataMark.length)) as ControlEvent
+      for (const line of lines) if (line.startsWith(dataMark)) yield JSON.parse(line.slice(dataMark.length)) as Event
     }
   } finally {
     stream.destroy()
+  }
+}
+
+async function* untilError(events: AsyncIterable<WatchedResult | { error: unknown }>): AsyncGenerator<WatchedResult> {
+  for await (const event of events) {
+    if ('error' in event) throw toRemoteError(event, 500)
+    yield event
   }
 }
 

@@ -14,6 +14,7 @@ import type { PeerControl } from './peer-control.js'
 import { releaseOf } from './guard-requests.js'
 import type { ControlRoute } from './route.js'
 import { routes } from './routes/table.js'
+import { streamResults } from './watch-stream.js'
 import { components } from '../schema/components.js'
 
 /** The maximum size of a request body. It is large enough for all root and targets documents at their maximum size, in base64. */
@@ -50,6 +51,12 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
   app.get('/openapi.json', () => toOpenApi(routes, init.instar))
   app.get('/metrics', async (_request, reply) => reply.type(metricsType).send(await init.control.metrics()))
   app.post('/v1/exec', ({ raw }, reply) => streamExec(init.control, raw, signalOf(reply)))
+  app.post('/v1/watch', ({ body }, reply) => {
+    const signal = signalOf(reply)
+    const results = init.control.watch(parse(components.WatchQuery, body, 'body'), signal)
+    reply.hijack()
+    return streamResults(results, reply.raw, signal)
+  })
   app.get('/v1/events', (_request, reply) => {
     if (streams.size >= readersMax)
       throw new InstarError(
@@ -122,7 +129,7 @@ function bodyOf(route: ControlRoute, request: FastifyRequest): unknown {
   throw new InstarError('BadInput', 'The body must be sent as application/octet-stream.')
 }
 
-function parse(schema: z.ZodType, value: unknown, part: string): unknown {
+function parse<Schema extends z.ZodType>(schema: Schema, value: unknown, part: string): z.output<Schema> {
   const parsed = schema.safeParse(value)
   if (parsed.success) return parsed.data
   const flaws = parsed.error.issues.map(({ path, message }) => `${[part, ...path].join('.')}: ${message}`)

@@ -11,6 +11,7 @@ export function toOpenApi(routes: readonly ControlRoute[], release: string): obj
     operations[route.method.toLowerCase()] = operationOf(route)
   }
   paths['/v1/events'] = { get: eventsOperation }
+  paths['/v1/watch'] = { post: watchOperation }
   paths['/metrics'] = { get: metricsOperation }
   paths['/openapi.json'] = { get: documentOperation }
   return {
@@ -51,6 +52,19 @@ const eventsOperation = {
     200: {
       description: 'A stream that ends when the peer stops; the `data` of each event is one ControlEvent.',
       content: { 'text/event-stream': { schema: reference('ControlEvent') } }
+    }
+  }
+}
+
+const watchOperation = {
+  operationId: 'watch',
+  summary:
+    'Watches a query of the service, with one server-sent event for each new result. A slow reader gets only the newest result.',
+  requestBody: { required: true, content: contentOf('WatchQuery') },
+  responses: {
+    200: {
+      description: 'A stream that ends after an error, or when the peer stops.',
+      content: { 'text/event-stream': { schema: { oneOf: [reference('WatchedResult'), reference('Error')] } } }
     }
   }
 }

@@ -2,8 +2,15 @@ import { CallError, InstarError, isAdmitted, noClass, type Json } from '@instar/
 import type { Rpc } from '@instar/gateway'
 import { toJsonText } from '@instar/gateway/control'
 import type { Overlay } from '@instar/network'
-import { callWithValues, contractMethod, parseServedContract } from '@instar/simulator-runtime/codec'
-import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from '../schema/control-types.js'
+import { callWithValues, contractMethod, parseServedContract, watchWithValues } from '@instar/simulator-runtime/codec'
+import type {
+  CallAnswer,
+  CallRequest,
+  ContractRequest,
+  DescribedContract,
+  WatchedResult,
+  WatchQuery
+} from '../schema/control-types.js'
 import type { Engine } from '../../engine/engine.js'
 import { monoMs, readNow } from '../../clock.js'
 
@@ -23,6 +30,21 @@ export async function callForOperator(
   return { ...answer, result: JSON.parse(toJsonText(value)) as Json }
 }
 
+/** Yields the results of a query on the operator's behalf. @throws CallError, InstarError BadInput */
+export async function* watchForOperator(
+  init: OperatorCallInit,
+  query: WatchQuery,
+  signal: AbortSignal
+): AsyncGenerator<WatchedResult> {
+  const { peer, className, version } = await chooseTarget(init, query, signal)
+  const { method, args, lastEventId, timeoutMs: remainingMs } = query
+  const events = watchWithValues(`${className}.${method}`, args, { signal, lastEventId }, encoded =>
+    init.rpc.watch({ ...encoded, peers: () => [peer], at: () => ({ className, version }), method, remainingMs })
+  )
+  for await (const { value, ...event } of events)
+    yield { result: JSON.parse(toJsonText(value)) as Json, ...event, peer, class: className, version }
+}
+
 /** Asks a peer for the contract (the methods) of a version. @throws CallError, InstarError BadInput */
 export async function describeForOperator(
   init: OperatorCallInit,
@@ -36,10 +58,24 @@ export async function describeForOperator(
 }
 
 async function ask(
-  { engine, overlay, rpc }: OperatorCallInit,
+  init: OperatorCallInit,
   request: CallRequest,
   signal: AbortSignal
 ): Promise<Omit<CallAnswer, 'result'> & { readonly value: unknown }> {
+  const { peer, className, version } = await chooseTarget(init, request, signal)
+  const startedMs = monoMs()
+  const { method, timeoutMs: remainingMs } = request
+  const value = await callWithValues(`${className}.${method}`, request.args, args =>
+    init.rpc.call({ peer, className, version, method, args, remainingMs, hops: 0, trail: '', signal })
+  )
+  return { value, peer, version, durationMs: monoMs() - startedMs }
+}
+
+async function chooseTarget(
+  { engine, overlay, rpc }: OperatorCallInit,
+  request: CallRequest,
+  signal: AbortSignal
+): Promise<{ peer: string; className: string; version: number }> {
   const peer =
     request.peer ?? (request.class === undefined ? overlay.peerId : anyPeerOf(engine, overlay.peerId, request.class))
   const { isWithoutService, roster, running } = engine.state
@@ -52,12 +88,7 @@ async function ask(
       retryAfterMs: 1000
     })
   const className = request.class ?? (await classOf({ engine, rpc }, peer, version, signal))
-  const startedMs = monoMs()
-  const { method, timeoutMs: remainingMs } = request
-  const value = await callWithValues(`${className}.${method}`, request.args, args =>
-    rpc.call({ peer, className, version, method, args, remainingMs, hops: 0, trail: '', signal })
-  )
-  return { value, peer, version, durationMs: monoMs() - startedMs }
+  return { peer, className, version }
 }
 
 /** Returns the id of a peer that runs this class. Prefers this peer. @throws InstarError BadInput */

@@ -47,9 +47,11 @@ import type {
   NeighbourHeads,
   PeerQuery,
   Submission,
-  TrustDocuments
+  TrustDocuments,
+  WatchedResult,
+  WatchQuery
 } from '../schema/control-types.js'
-import { callForOperator, describeForOperator } from './operator-call.js'
+import { callForOperator, describeForOperator, watchForOperator } from './operator-call.js'
 import { assertKnown, operate, retireVersion } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
 import { assertKnownToPrevious } from '../settings/stored-config.js'
@@ -425,6 +427,11 @@ export class PeerController {
   /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */
   call(request: CallRequest, signal: AbortSignal): Promise<CallAnswer> {
     return callForOperator(this.#init, request, signal)
+  }
+
+  /** Watches a query at any peer on the operator's behalf, until the signal aborts or this peer stops. */
+  watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedResult> {
+    return watchForOperator(this.#init, query, signal)
   }
 
   /** Lists the methods of a version at a peer, and marks those that the peer refuses to run (R8). @throws CallError */

@@ -61,6 +61,8 @@ export const components = {
   BundleState: requests.bundleStateSchema,
   CallRequest: requests.callRequestSchema,
   CallAnswer: requests.callAnswerSchema,
+  WatchQuery: requests.watchQuerySchema,
+  WatchedResult: requests.watchedResultSchema,
   Contract: requests.contractSchema,
   Names: namesSchema,
   Ticket: requests.ticketSchema,

@@ -64,3 +64,12 @@ export interface DescribedContract extends ServedContract {
 }
 
 export type CallAnswer = Component<'CallAnswer'>
+
+/** A query to watch. `timeoutMs` limits the wait for the first result. */
+export interface WatchQuery extends CallRequest {
+  /** The `id` of the last result of an earlier subscription. */
+  readonly lastEventId?: string | undefined
+}
+
+/** One result of a watched query. */
+export type WatchedResult = Component<'WatchedResult'>

@@ -193,6 +193,17 @@ export const callAnswerSchema = z.object({
   durationMs: z.number()
 })
 
+export const watchQuerySchema = callRequestSchema.extend({ lastEventId: z.string().max(64).optional() })
+
+export const watchedResultSchema = z.object({
+  result: jsonSchema,
+  isReset: z.boolean(),
+  id: z.string(),
+  peer: z.string(),
+  class: z.string(),
+  version
+})
+
 export const contractQuerySchema = z.object({
   peer: z.string().min(1).optional(),
   class: z.string().min(1).optional(),

@@ -334,6 +334,9 @@ export function createFakePeerControl(): FakePeerControl {
       note(`call ${JSON.stringify(request)}`)
       return { result: { contains: [true] }, peer: '12D3KooWother', version: 2, durationMs: 1.5 }
     },
+    async *watch() {
+      yield { result: true, isReset: false, id: 'a', peer: '12D3KooWother', class: 'Set', version: 2 }
+    },
     async restart() {
       note('restart')
       return { names: [] }

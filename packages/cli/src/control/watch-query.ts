@@ -1,0 +1,50 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
+import { CallError, errorCodeOf, isRetryable } from '@instar/core'
+import type { WatchedResult, WatchQuery } from '@instar/node/control'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import { isPeerAway, withPeer } from './connect.js'
+
+const retryEveryMs = 500
+
+/**
+ * Watches a query through the local peer until the signal aborts. After the first result, it waits through restarts of that peer, and
+ * continues at the same target and version.
+ *
+ * @throws CallError, InstarError as `withPeer`, and any error after the abort
+ */
+export async function* watchAcrossRestarts(
+  query: WatchQuery,
+  options: PeerOptions,
+  io: Io,
+  signal: AbortSignal
+): AsyncGenerator<WatchedResult> {
+  let last: WatchedResult | undefined
+  let isWaiting = false
+  for (;;) {
+    const resumed = last && { peer: last.peer, class: last.class, version: last.version, lastEventId: last.id }
+    const attempt = new AbortController()
+    const until = AbortSignal.any([signal, attempt.signal])
+    try {
+      for await (const event of await withPeer(options, io, client => client.watch({ ...query, ...resumed }, until))) {
+        if (event.isReset || !isDeepStrictEqual(event.result, last?.result)) yield event
+        last = event
+        isWaiting = false
+      }
+    } catch (thrown) {
+      if (last === undefined || !isTemporary(thrown)) throw thrown
+    } finally {
+      attempt.abort()
+    }
+    signal.throwIfAborted()
+    if (!isWaiting) io.err('Waiting for the local peer to restart…')
+    isWaiting = true
+    await delay(retryEveryMs, undefined, { signal })
+  }
+}
+
+function isTemporary(thrown: unknown): boolean {
+  if (thrown instanceof CallError) return isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded'
+  return isPeerAway(thrown) || errorCodeOf(thrown) === 'Timeout'
+}

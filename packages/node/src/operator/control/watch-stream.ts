@@ -1,0 +1,25 @@
+import { once } from 'node:events'
+import type { ServerResponse } from 'node:http'
+import type { WatchedResult } from '../schema/control-types.js'
+import { toErrorAnswer } from './error-answer.js'
+
+/**
+ * Sends the results of a watched query as server-sent events. An error is the last event. It takes the next result only when the client
+ * can receive it.
+ *
+ * @param signal aborts when the client disconnects
+ */
+export async function streamResults(
+  results: AsyncIterable<WatchedResult>,
+  response: ServerResponse,
+  signal: AbortSignal
+): Promise<void> {
+  const send = (data: object): boolean => response.write(`data: ${JSON.stringify(data)}\n\n`)
+  response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' })
+  try {
+    for await (const result of results) if (!send(result)) await once(response, 'drain', { signal })
+  } catch (thrown) {
+    if (!signal.aborted) send(toErrorAnswer(thrown).body)
+  }
+  response.end()
+}
