@@ -1,6 +1,8 @@
 export { ControlServer } from './operator/control/control-server.js'
 export { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
 export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
+export type { OwnObjectOptions } from './peer/own-object.js'
+export type { NetworkMember, PeerEventMap, VersionChange } from './peer/peer-event-target.js'
 export { resetPeer } from './peer/reset-peer.js'
 export { restorePeer, type RestoreOffer } from './peer/restore-peer.js'
 export type { PeerOptions } from './operator/settings/options.js'
@@ -14,6 +16,8 @@ export {
   type StoredMount,
   writableFolders
 } from './operator/settings/stopped-peer.js'
+// The packed package has its own copy of these classes, so `instanceof` needs them from here.
+export { CallError, InstarError } from '@instar/core'
 export { instarVersion } from '@instar/core'
 export { loadStoredReleases, type PeerPosition } from './peer/stored-releases.js'
 export { summariseData } from './peer/summarise-data.js'

@@ -26,6 +26,8 @@ import type { Router } from './router.js'
 export interface CallOut extends Omit<OutgoingCall, 'kind'>, Pick<Call, 'kind'> {
   /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
   readonly contractId?: string
+  /** Chooses the class and version anew for each attempt. @throws CallError */
+  readonly at?: () => CalledClass
 }
 
 export interface OutgoingInit {
@@ -83,7 +85,7 @@ export class Outgoing {
     const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortPeer(this.#init.self)}`
     const address: Call['address'] = send => {
       const noted: Send = at => this.#notingFork(peer, send(at))
-      if (contractId === undefined) return noted(call)
+      if (contractId === undefined) return noted(call.at?.() ?? call)
       const { self, routes, servedBy, versionLog } = this.#init
       const served = peer === self ? routes().served : servedBy?.(peer)
       return sendToContract(versionLog(), { className: call.className, contractId, served, isQueued, routes }, noted)

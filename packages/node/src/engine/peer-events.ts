@@ -18,6 +18,8 @@ interface Events {
   readonly copyAnswered: []
   /** Another peer's announcement has arrived, or was restored at startup. */
   readonly announcement: [statement: Announcement]
+  /** `MemberWatch` has a new list. */
+  readonly membersChanged: []
   /** This peer shows another certificate from now on. */
   readonly certificateChanged: []
   readonly hostBroken: []

@@ -92,6 +92,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const members = watchMembers(foundation, admission, () => {
     host.membersChanged()
     memberCalls.membersChanged()
+    events.emit('membersChanged')
   })
   const { memberCalls, connectMembers } = createMemberCalls(foundation, members, health)
   const host: ClassDriver = new ClassDriver({
@@ -171,7 +172,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 
   return {
     ...{ bundles, exchange, stateTables, stateSize, scratch, dataWatch, exceptions },
-    ...{ health, faultRecord, host, hostStats, spentHost, memberCalls, connectMembers, ...drivers }
+    ...{ health, faultRecord, host, hostStats, spentHost, members, memberCalls, connectMembers, ...drivers }
   }
 }
 

@@ -10,6 +10,7 @@ import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError 
 import { dataPaths, noLinks, removeDirectory } from '@instar/disk'
 import { assertNotMixed, storeOf } from '@instar/program'
 import { enableBufferCollection } from '@instar/rpc'
+import type { ClientOf, Contract } from '@instar/simulator-runtime'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
@@ -17,7 +18,9 @@ import { Journal } from '../storage/journal.js'
 import { openLog } from '../operator/control/log.js'
 import { keyFoldersOf } from '../operator/settings/key-folders.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
+import { createOwnObject, type OwnObjectOptions } from './own-object.js'
 import { createParts, type Parts } from './parts.js'
+import { PeerEventTarget } from './peer-event-target.js'
 import { assertSameClass } from './same-class.js'
 import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
@@ -81,7 +84,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
 }
 
 /** A peer of the network: a long-running process that supervises one service and keeps it at the network's version. */
-export class Peer {
+export class Peer extends PeerEventTarget {
   readonly peerId: string
   readonly #parts: Parts
   readonly #stopping: AbortController
@@ -95,6 +98,7 @@ export class Peer {
 
   /** @param stopping - controls the `signal` of the parts */
   constructor(parts: Parts, stopping: AbortController) {
+    super(parts)
     this.peerId = parts.overlay.peerId
     this.#parts = parts
     this.#stopping = stopping
@@ -139,6 +143,14 @@ export class Peer {
         }
       )
     return this.#ending
+  }
+
+  /**
+   * Returns a typed stub for this peer's own service, whose `ctx.caller` is this peer. Calls are retried until their deadline, also
+   * while the peer joins or switches. A command runs only once (§12). `stop` ends each `watch` without an error.
+   */
+  object<C extends Contract>(contract: C, options: OwnObjectOptions = {}): ClientOf<C> {
+    return createOwnObject(this.#parts, contract, options)
   }
 
   addresses(): readonly string[] {
@@ -229,6 +241,7 @@ export class Peer {
     await parts.details.start()
     await parts.dataWatch.start()
     await this.#startCore()
+    this.startEvents()
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
       // new trust documents (R21).

@@ -1,0 +1,104 @@
+import { CallError, contractIdOf, floorOf, InstarError, versionsWithContract, type CalledClass } from '@instar/core'
+import type { Driver } from '@instar/driver'
+import type { Rpc } from '@instar/gateway'
+import type { ClientOf, Contract } from '@instar/simulator-runtime'
+import { callWithValues, createClientStub, watchWithValues } from '@instar/simulator-runtime/codec'
+import { findOpaqueMethod, fingerprintContract, matchFingerprint } from '@instar/simulator-runtime/web'
+import type { Engine } from '../engine/engine.js'
+
+/** Options for all calls to a peer's own service. */
+export interface OwnObjectOptions {
+  /** A version that has the contract. By default, the peer finds the served contract with the same methods and types. */
+  readonly version?: number
+  /** Time limit of each call and of the first result of `watch`, including retries. Default 10 s. */
+  readonly deadlineMs?: number
+}
+
+interface OwnObjectInit {
+  readonly engine: Pick<Engine, 'state' | 'routes'>
+  readonly driver: Pick<Driver, 'lastServed'>
+  readonly rpc: Pick<Rpc, 'call' | 'watch'>
+  /** Aborts when the peer stops. */
+  readonly signal: AbortSignal
+}
+
+/** Creates the stub of `peer.object`. Each attempt goes to a version that has the contract, so the stub outlasts patches. */
+export function createOwnObject<C extends Contract>(
+  init: OwnObjectInit,
+  contract: C,
+  { version, deadlineMs: remainingMs = 10_000 }: OwnObjectOptions
+): ClientOf<C> {
+  const { engine, rpc, signal } = init
+  const { peer } = engine.state.config
+  const className = contract.name
+  // The id stays, so that a later contract which looks the same does not break a running program.
+  let contractId: string | undefined
+  const at = (): CalledClass => {
+    if (engine.state.isWithoutService)
+      throw new CallError('UnknownClass', {
+        message: 'this peer has no service: call another peer with @instar/client'
+      })
+    contractId ??= findContractId(init, contract, version)
+    return chooseVersion(engine, className, contractId)
+  }
+  return createClientStub(contract, {
+    call: (method, kind, values) =>
+      callWithValues(`${className}.${method}`, values, args => {
+        if (signal.aborted)
+          throw new InstarError('Stopped', `The peer has stopped, so it cannot call ${className}.${method}.`)
+        const call = { peer, className, version: 0, method, kind, args, remainingMs, hops: 0, trail: '' }
+        // Each call gets its own signal, because Node warns about many listeners on one.
+        return rpc.call({ ...call, at, signal: AbortSignal.any([signal]) })
+      }),
+    watch: (method, values, options) =>
+      watchWithValues(`${className}.${method}`, values, options, query =>
+        rpc.watch({ ...query, peers: () => [peer], at, method, remainingMs })
+      )
+  })
+}
+
+const nameVersion = 'name its version with peer.object(contract, { version })'
+
+/** @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if only a version can identify it */
+function findContractId({ engine, driver }: OwnObjectInit, contract: Contract, version: number | undefined): string {
+  const { log } = engine.state
+  const className = contract.name
+  const facades = driver.lastServed()?.facades
+  if (facades === undefined)
+    throw notYet('the service has not started yet: call peer.start(), and check the peer with `instar status`')
+  if (version !== undefined) {
+    const id = log[version - 1] && contractIdOf(log, { className, version })
+    if (id !== undefined) return id
+    throw notYet(`this peer knows no version ${version} of ${className}: \`instar status\` lists the versions`)
+  }
+  const opaque = findOpaqueMethod(contract)
+  if (opaque !== undefined)
+    throw new CallError('InvalidInput', {
+      message: `the contract cannot be recognised, because the types of ${className}.${opaque.name} cannot be inspected: ${nameVersion}`
+    })
+  const revisions = matchFingerprint(facades, fingerprintContract(contract)).map(each => each.revision)
+  const [id, other] = new Set(revisions.map(each => contractIdOf(log, { className, version: each })))
+  if (id === undefined)
+    throw notYet(`no served version has this contract of ${className}: import a served contract, or ${nameVersion}`)
+  if (other === undefined) return id
+  throw new CallError('InvalidInput', {
+    message: `this contract of ${className} looks like those of the versions ${revisions.join(' and ')}: ${nameVersion}`
+  })
+}
+
+function notYet(message: string): CallError {
+  return new CallError('NotYet', { message, retryAfterMs: 100 })
+}
+
+/** Prefers the newest committed version, because no rollback takes it away. If none is served, the router's refusal gives the reason. */
+function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
+  const versions = versionsWithContract(engine.state.log, className, contractId)
+  const { entries } = engine.routes()
+  const isServed = ({ version }: CalledClass): boolean =>
+    entries.findLast(each => each.version === version)?.state === 'served'
+  const floor = floorOf(engine.state)
+  const chosen =
+    versions.find(each => each.version <= floor && isServed(each)) ?? versions.findLast(isServed) ?? versions[0]
+  if (chosen !== undefined) return chosen
+  throw new CallError('Diverged', { message: `the root has rejected the version with this contract of ${className}` })
+}

@@ -1,0 +1,222 @@
+// The events of an embedded peer. They follow from the peer's state, like those of the command `notify`. The peer compares states only
+// while a listener exists, and calls listeners outside the engine's step.
+
+import { isDeepStrictEqual } from 'node:util'
+import { classAt, messageOf, type PeerState } from '@instar/core'
+import type { MemberWatch } from '@instar/gateway'
+import type { Member } from '@instar/simulator-runtime'
+import { TypedEventEmitter, type EventHandler } from '@libp2p/interface'
+import type { Engine } from '../engine/engine.js'
+import type { PeerEvents } from '../engine/peer-events.js'
+import { releaseNews, type News, type Reported } from '../operator/notify/news.js'
+
+/** The `detail` of an event about a version. */
+export interface VersionChange {
+  readonly version: number
+  readonly title: string
+  /** Describes the event for people, with its cause if it has one. */
+  readonly text: string
+}
+
+/** An admitted peer with a service. */
+export interface NetworkMember extends Member {
+  readonly className: string
+  /** The name that its operator has given to the member, if this peer may know it. */
+  readonly name: string | undefined
+  readonly groups: readonly string[]
+}
+
+/** The events of a peer. Those about versions describe only this peer. */
+export interface PeerEventMap {
+  /** The peer has verified a new version, which may also be one for another class or channel. */
+  'version:discover': CustomEvent<VersionChange>
+  /** The version waits for the operator, or for its time. */
+  'version:wait': CustomEvent<VersionChange>
+  /** The service now runs this version, after an upgrade or after joining. */
+  'version:switch': CustomEvent<VersionChange>
+  /** The version has passed its trial. */
+  'version:commit': CustomEvent<VersionChange>
+  /** The version has failed, before or after the switch. */
+  'version:fail': CustomEvent<VersionChange>
+  /** The service has left this version for an earlier one. */
+  'version:rollback': CustomEvent<VersionChange>
+  /** The peer no longer serves this version. */
+  'version:retire': CustomEvent<VersionChange>
+  'member:join': CustomEvent<NetworkMember>
+  /** A field of the member has changed, such as `isReachable`. */
+  'member:update': CustomEvent<NetworkMember>
+  /** The member was removed, or its certificate has expired. */
+  'member:leave': CustomEvent<NetworkMember>
+}
+
+type EventType = keyof PeerEventMap
+type Found = readonly [EventType, VersionChange | NetworkMember]
+
+const versionTypes = ['discover', 'wait', 'switch', 'commit', 'fail', 'rollback', 'retire'].map(
+  each => `version:${each}`
+)
+const memberTypes = ['join', 'update', 'leave'].map(each => `member:${each}`)
+
+interface EventSources {
+  readonly engine: Pick<Engine, 'state' | 'settled'>
+  readonly members: Pick<MemberWatch, 'found'>
+  readonly events: PeerEvents
+}
+
+/** Dispatches a peer's events. An error of a listener becomes a process warning, whereas Node's `EventTarget` would end the process. */
+export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
+  readonly #sources: EventSources
+  readonly #guarded = new WeakMap<object, (event: Event) => void>()
+  #isStarted = false
+  /** The versions and members at the last comparison. Each is undefined without a listener. */
+  #versions: { readonly position: Position; readonly reported: Reported } | undefined
+  #members: ReadonlyMap<string, NetworkMember> | undefined
+
+  /** @hidden */
+  constructor(sources: EventSources) {
+    super()
+    this.#sources = sources
+    sources.events.on('stateChanged', () => this.#versions && this.#compareVersions())
+    sources.events.on('membersChanged', () => this.#members && this.#compareMembers())
+  }
+
+  /** Returns the version whose code the service runs. Undefined until the peer has joined, or if it has no service. */
+  runningVersion(): number | undefined {
+    return toPosition(this.#sources.engine.state).running
+  }
+
+  /** Returns all members with a service, including this peer, whether they are up or not. */
+  members(): readonly NetworkMember[] {
+    return this.#sources.members
+      .found()
+      .map(({ member, ...rest }) => ({ ...rest, ...member, labels: { ...member.labels }, groups: [...member.groups] }))
+  }
+
+  /** Adds a listener for later changes. */
+  override addEventListener<Type extends EventType>(
+    type: Type,
+    listener: EventHandler<PeerEventMap[Type]> | null,
+    options?: Parameters<EventTarget['addEventListener']>[2]
+  ): void {
+    if (listener === null) return
+    const guarded = this.#guarded.get(listener) ?? (event => void callGuarded(listener, event as PeerEventMap[Type]))
+    this.#guarded.set(listener, guarded)
+    super.addEventListener(type, guarded, options)
+    this.#maybeBeginComparing()
+  }
+
+  /** Removes a listener. */
+  override removeEventListener<Type extends EventType>(
+    type: Type,
+    listener?: EventHandler<PeerEventMap[Type]> | null,
+    options?: Parameters<EventTarget['removeEventListener']>[2]
+  ): void {
+    super.removeEventListener(type, listener && (this.#guarded.get(listener) ?? listener), options)
+  }
+
+  /** Call it once the core has its stored state, whose restoration is no event. @hidden */
+  protected startEvents(): void {
+    this.#isStarted = true
+    this.#maybeBeginComparing()
+  }
+
+  #maybeBeginComparing(): void {
+    if (!this.#isStarted) return
+    if (this.#versions === undefined) this.#compareVersions()
+    if (this.#members === undefined) this.#compareMembers()
+  }
+
+  #compareVersions(): void {
+    const before = this.#versions
+    this.#versions = undefined
+    if (!this.#hasListener(versionTypes)) return
+    const { state } = this.#sources.engine
+    const reported = before?.reported ?? { committed: {}, versions: {}, problems: {} }
+    const news = releaseNews(state, reported)
+    this.#versions = { position: toPosition(state), reported }
+    if (before !== undefined) this.#dispatch(findVersionEvents(state, before.position, news))
+  }
+
+  #compareMembers(): void {
+    const before = this.#members
+    this.#members = undefined
+    if (!this.#hasListener(memberTypes)) return
+    this.#members = new Map(this.members().map(member => [member.id, member]))
+    if (before !== undefined) this.#dispatch(findMemberEvents(before, this.#members))
+  }
+
+  #hasListener(types: readonly string[]): boolean {
+    return types.some(type => this.listenerCount(type) > 0)
+  }
+
+  /** Waits for the journal, so that a crash cannot take a reported commit back. */
+  #dispatch(found: readonly Found[]): void {
+    if (found.length === 0) return
+    void this.#sources.engine.settled().then(() => {
+      for (const [type, detail] of found) this.safeDispatchEvent(type, { detail })
+    })
+  }
+}
+
+async function callGuarded<E extends Event>(
+  listener: ((event: E) => unknown) | { handleEvent(event: E): unknown },
+  event: E
+): Promise<void> {
+  try {
+    await (typeof listener === 'function' ? listener(event) : listener.handleEvent(event))
+  } catch (thrown) {
+    const detail = thrown instanceof Error ? thrown.stack : undefined
+    process.emitWarning(`A listener for ${event.type} has failed: ${messageOf(thrown)}`, { detail })
+  }
+}
+
+interface Position {
+  readonly known: number
+  readonly running: number | undefined
+  readonly lowest: number | undefined
+}
+
+function toPosition({ log, lineage, running, lowest }: Readonly<PeerState>): Position {
+  return {
+    known: log.length,
+    running: lineage && classAt(log, lineage, running).codeVersion,
+    lowest: lineage && lowest
+  }
+}
+
+const typesOfNews: Partial<Record<News['event'], EventType>> = {
+  waits: 'version:wait',
+  committed: 'version:commit',
+  failed: 'version:fail'
+}
+
+function findVersionEvents(state: Readonly<PeerState>, before: Position, news: readonly News[]): Found[] {
+  const { known, running = 0, lowest = 0 } = toPosition(state)
+  const ran = before.running ?? 0
+  const found: Found[] = []
+  const add = (type: EventType, version: number, words: string): void => {
+    const title = state.log[version - 1]?.descriptor.title ?? ''
+    found.push([type, { version, title, text: `Version ${version} (${title}) ${words}.` }])
+  }
+  for (let version = before.known + 1; version <= known; version++) add('version:discover', version, 'is published')
+  if (running > ran) add('version:switch', running, 'runs')
+  for (const { event, version = 0, title = '', text } of news) {
+    const type = typesOfNews[event]
+    if (type !== undefined) found.push([type, { version, title, text }])
+  }
+  if (running < ran) add('version:rollback', ran, 'is rolled back')
+  for (let version = before.lowest ?? lowest; version < lowest; version++) add('version:retire', version, 'is retired')
+  return found
+}
+
+function findMemberEvents(
+  before: ReadonlyMap<string, NetworkMember>,
+  after: ReadonlyMap<string, NetworkMember>
+): Found[] {
+  const found: Found[] = []
+  for (const [id, member] of after)
+    if (!isDeepStrictEqual(member, before.get(id)))
+      found.push([before.has(id) ? 'member:update' : 'member:join', member])
+  for (const [id, member] of before) if (!after.has(id)) found.push(['member:leave', member])
+  return found
+}
