@@ -35,6 +35,7 @@ export class Subscriber implements Subscription {
   #takenDigest: string | undefined
   #heldBytes = 0
   #isEnded = false
+  #isClosed = false
 
   constructor(request: WatchRequest, onReady: () => void, init: SubscriberInit) {
     const { version, chainId, className, method } = request.header
@@ -83,16 +84,19 @@ export class Subscriber implements Subscription {
   fail(error: CallError): void {
     if (this.#isEnded) return
     this.#end()
+    // The request stays in memory until the caller takes the error, so it still counts.
+    this.#hold(0)
     this.#setNext(error)
   }
 
   take(): Delivery | CallError | undefined {
     const next = this.#next
     this.#next = undefined
+    if (next instanceof CallError) this.close()
     if (next === undefined || next instanceof CallError) return next
     const refusal = this.#init.checkAccess(this.request)
     if (refusal !== undefined) {
-      this.#end()
+      this.close()
       return refusal
     }
     // The value has changed and changed back while the subscriber was busy.
@@ -104,8 +108,12 @@ export class Subscriber implements Subscription {
   }
 
   close(): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
     this.#next = undefined
     if (!this.#isEnded) this.#end()
+    this.#init.count.add(this.request.account, -1)
+    this.#init.memory.add(this.request.account, -this.#heldBytes)
   }
 
   #setNext(next: Run | CallError): void {
@@ -124,10 +132,7 @@ export class Subscriber implements Subscription {
   }
 
   #end(): void {
-    const { count, memory, onEnd } = this.#init
     this.#isEnded = true
-    count.add(this.request.account, -1)
-    memory.add(this.request.account, -this.#heldBytes)
-    onEnd(this)
+    this.#init.onEnd(this)
   }
 }

@@ -264,6 +264,18 @@ describe('a subscription', () => {
     expect(await b.next()).toBe('NotAdmitted')
   })
 
+  it('counts after its failure until the caller takes the error', async () => {
+    const { watch, put } = await serve(undefined, { watchLimits: { subscriptionsMax: 4, memoryBytesMax: 200 } })
+    const [unread, read] = [watch('get', ['a'], { isSlow: true }), watch('get', ['a'])]
+    await read.next()
+    await put('a', 'x'.repeat(101))
+    expect(await read.next()).toBe('Busy')
+    expect(await nextOfAll([watch('get', ['b']), watch('get', ['b'])])).toEqual(['', 'Busy'])
+    unread.take()
+    expect(await unread.next()).toBe('Busy')
+    expect(await watch('get', ['b']).next()).toBe('')
+  })
+
   it('is bounded for each caller and each peer, in number and in size', async () => {
     const { watch, put } = await serve(undefined, { watchLimits: { subscriptionsMax: 2, memoryBytesMax: 200 } })
     const open = (account: string) => watch('get', ['a'], { account })
