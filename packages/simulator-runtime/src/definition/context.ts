@@ -54,7 +54,7 @@ export interface ObjectContext<Config = unknown> {
    */
   random(): number
   /** Returns up to 65,536 bytes from the stream of {@link random}. They are safe for tokens, salts and keys. */
-  randomBytes(size: number): Buffer
+  randomBytes(size: number): NodeBuffer
   /** Returns a UUID of version 4 from the stream of {@link random}. */
   randomUUID(): string
   /**
@@ -105,3 +105,6 @@ export interface ObjectContext<Config = unknown> {
 export interface SimulationContext<Delegate extends Contract, Config = unknown> extends ObjectContext<Config> {
   readonly delegate: DelegateOf<Delegate>
 }
+
+/** Node's `Buffer`. A page imports this package with its contract, and compiles without the types of Node. */
+type NodeBuffer = typeof globalThis extends { Buffer: { isBuffer(value: unknown): value is infer B } } ? B : Uint8Array
