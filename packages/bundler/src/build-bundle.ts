@@ -50,29 +50,22 @@ export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
   return bundle
 }
 
-/** Makes a bundle of one file. */
-export function bundleOf(entry: string, bytes: Uint8Array): BuiltBundle {
-  const manifest = manifestOf(entry, bytes)
+/** Makes a bundle of one module. @param others further files, by their paths */
+export function bundleOf(entry: string, bytes: Uint8Array, others: Bundle['files'] = new Map()): BuiltBundle {
+  const files = new Map([[entry, bytes] as const, ...others].sort(([a], [b]) => (a < b ? -1 : 1)))
+  const manifest = { format: 1, files: [...files].flatMap(file => manifestOf(...file).files) } as const
   const manifestBytes = encodeManifest(manifest)
-  return { bundle: sha256(manifestBytes), manifest, manifestBytes, entry, files: new Map([[entry, bytes]]) }
+  return { bundle: sha256(manifestBytes), manifest, manifestBytes, entry, files }
 }
 
 type Compiled = BuildResult<{ write: false; metafile: true }>
 
 /** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
 async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<Compiled> {
-  const reportSources: Plugin = {
-    name: 'report-sources',
-    setup: each =>
-      each.onLoad({ filter: /./, namespace: 'file' }, ({ path }) => {
-        onSource?.(path)
-        return undefined
-      })
-  }
   const mapped: BuildOptions = {
     sourcemap: 'external',
     sourcesContent: false,
-    plugins: [protoModules(source, onSource), reportSources, withoutInputMaps],
+    plugins: [protoModules(source, onSource), reportSources(onSource), withoutInputMaps],
     minifyIdentifiers: forDebugger !== true
   }
   let built = await compile(source, mapped)
@@ -82,6 +75,18 @@ async function compileModule(source: string, { forDebugger, onSource }: BuildBun
   refuseNative(source, built)
   refuseExternal(source, built)
   return built
+}
+
+/** Returns a plugin that passes the path of each source file to `onSource`. */
+export function reportSources(onSource: BuildBundleInit['onSource']): Plugin {
+  return {
+    name: 'report-sources',
+    setup: each =>
+      each.onLoad({ filter: /./, namespace: 'file' }, ({ path }) => {
+        onSource?.(path)
+        return undefined
+      })
+  }
 }
 
 const requireBanner =
@@ -188,7 +193,8 @@ function errorsOf(thrown: unknown): BuildFailure['errors'] {
   return errors
 }
 
-function buildFailed(source: string, cause: unknown): InstarError {
+/** Converts a failure of the compiler into an error that lists its first messages. */
+export function buildFailed(source: string, cause: unknown): InstarError {
   const errors = (cause as Partial<BuildFailure>).errors ?? []
   const native = errors.find(error => error.text.includes('".node"'))
   if (native !== undefined) return nativeRefused(source, /"?([^\s"]+\.node)"?/.exec(native.text)?.[1] ?? 'a .node file')

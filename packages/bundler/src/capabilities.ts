@@ -12,6 +12,7 @@ export function withCapabilities(facts: ModuleFacts, code: string): ModuleFacts 
   const searched = [withoutCrypto(extractOwnCode(code)), ...inFields].join('\n')
   const hasTwin = [facts, ...(facts.simulations ?? [])].some(each => each.past === 'twin')
   const uses = new Set<Capability>(facts.uses)
+  if (facts.assets !== undefined) uses.add('assets')
   if (/\bisShadow\b/.test(searched)) uses.add('isShadow')
   if (/(?:\.\s*|")random(?:Bytes|UUID)\b/.test(searched)) uses.add('randomBytes')
   if (hasTwin && /\.\s*after\s*\(|\b(?:set|clear)Timer\b/.test(searched)) uses.add('repeatedEffects')

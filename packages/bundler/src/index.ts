@@ -1,4 +1,5 @@
 export { withReleaseFolder } from './archive.js'
+export { mayHaveAssets, withAssets, type AssetsInit } from './assets.js'
 export { buildBundle, bundleOf, excerptsOf, missingImportsOf, type BuiltBundle } from './build-bundle.js'
 export { buildScheduleBundle, scheduleEntryOf } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'

@@ -1,16 +1,31 @@
+import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeFailure, lockDown, traceSources } from '@instar/simulator-runtime/confinement'
-import { factsOf, type InspectReply } from './module-facts.js'
+import { factsOf, type InspectReply, type ModuleFacts } from './module-facts.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
 async function inspect(): Promise<InspectReply> {
   try {
-    const module = (await import(url)) as { default?: unknown }
-    const facts = factsOf(module.default)
+    const module = (await import(url)) as { default: ClassDefinition | UpgradeDefinition }
+    const facts = { ...factsOf(module.default), ...locateAssets(module.default) }
     return { facts: attempts.length === 0 ? facts : { ...facts, attempts } }
   } catch (thrown) {
     return { flaw: flawOf(thrown) }
   }
+}
+
+/** Finds the assets of the new class. An upgrade's module can also contain the old class, whose assets do not count. */
+function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<ModuleFacts, 'assets'> {
+  const { assets } = definition.instar === 'class' ? definition : definition.to
+  if (assets === undefined) return {}
+  if (typeof assets.folder !== 'string' || isAbsolute(assets.folder))
+    throw new TypeError("its `assets` must be the relative path of a folder, such as './public'")
+  const [frame = ''] = traceOf(assets.callSite)?.stack ?? []
+  const [, definedIn] = /^.*? \((.*):\d+:\d+\)$/.exec(frame) ?? /^(.*):\d+:\d+$/.exec(frame) ?? []
+  if (definedIn === undefined)
+    throw new TypeError('a class from a package cannot have `assets`: import its file by a relative path')
+  return { assets: { folder: join(dirname(definedIn), assets.folder), definedIn } }
 }
 
 function flawOf(thrown: unknown): string {

@@ -53,6 +53,8 @@ export interface ModuleFacts {
   readonly config?: string[]
   /** The capabilities of the runtime that the module needs, if any, sorted by name. */
   readonly uses?: Capability[] | undefined
+  /** The folder of the new class's assets, and the file that defines that class. Both are relative to the module's folder. */
+  readonly assets?: { readonly folder: string; readonly definedIn: string }
   /** How to run the class, if it is an external program. */
   readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */

@@ -47,6 +47,16 @@ export {
   type ManifestFile
 } from './bundle/manifest.js'
 export {
+  assetBytesMax,
+  assetFilesMax,
+  assetFolder,
+  assetIndexPath,
+  parseAssetIndex,
+  pinnedPrefix,
+  toUrlPath,
+  type AssetIndex
+} from './bundle/assets.js'
+export {
   imageEntriesMax,
   imageEntriesOf,
   imageTreeBytesMax,

@@ -9,6 +9,7 @@ import {
   fromHex,
   InstarError,
   parseAnnouncement,
+  parseAssetIndex,
   parseBoundedJson,
   parseDescriptor,
   parseDescriptorOrOutline,
@@ -81,6 +82,12 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       covers: ['core:parseManifest'],
       seeds: [encodeManifest(manifest)],
       decode: bytes => parseManifest(bytes)
+    },
+    {
+      name: 'index of assets',
+      covers: ['core:parseAssetIndex'],
+      seeds: [seed({ id: 'a'.repeat(20), source: 'public', files: [{ path: '/a/b.js', sha256: 'b'.repeat(64) }] })],
+      decode: parseAssetIndex
     },
     {
       name: 'tree of an image',

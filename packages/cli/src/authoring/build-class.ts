@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
+import type { AssetsInit, BuiltBundle, ModuleFacts } from '@instar/bundler'
 import { classesAt, InstarError, noClass, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withoutUpgrade, type BuiltClass } from '@instar/planner'
@@ -31,12 +31,13 @@ export async function inspectClass(built: BuiltBundle, entry: string): Promise<B
   }
 }
 
-/** Completes a bundle with the result of its inspection. @param path the inspected copy of the bundle's module */
+/** Completes a bundle with the result of its inspection, and with its assets. @param path the inspected copy of the bundle's module */
 export async function toBuiltClass(
-  built: BuiltBundle,
+  code: BuiltBundle,
   entry: string,
   path: string,
-  inspected: Promise<ModuleFacts>
+  inspected: Promise<ModuleFacts>,
+  options: Pick<AssetsInit, 'forDebugger' | 'onSource' | 'onFolder'> = {}
 ): Promise<BuiltClass> {
   try {
     const facts = await inspected
@@ -45,9 +46,11 @@ export async function toBuiltClass(
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
+    const { withAssets } = await import('@instar/bundler')
+    const built = facts.assets ? await withAssets(code, { ...options, ...facts.assets, entry }) : code
     return { built, facts, builtProgram, source: entry, hints: [...hints, ...(builtProgram?.hints ?? [])] }
   } catch (cause) {
-    if (!(cause instanceof InstarError)) throw cause
+    if (!(cause instanceof InstarError) || cause.code === 'BundleBuildFailed') throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.
     throw new InstarError(cause.code, cause.message.replaceAll(path, entry), {
       cause,

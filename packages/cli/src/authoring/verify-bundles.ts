@@ -2,10 +2,12 @@ import { existsSync } from 'node:fs'
 import { dirname, isAbsolute, join, resolve, relative } from 'node:path'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
+  assetIndexPath,
   codeOfUpgrade,
   defined,
   filesOfProgram,
   InstarError,
+  parseAssetIndex,
   type ClassUpgrade,
   type CodeRef,
   type Descriptor,
@@ -37,6 +39,8 @@ interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly module?: string
   /** The module's file name in the bundle. Present only if the source has another name. */
   readonly renamed?: string
+  /** The folder that was compared with the bundle's assets, if the bundle has any. */
+  readonly assets?: string
 }
 
 /** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
@@ -97,7 +101,7 @@ async function findVersion(named: string, options: PeerOptions, io: Io): Promise
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if a module belongs to none of the classes
  */
 async function verifyBundles(
-  { descriptor }: NamedVersion,
+  { descriptor, folderOf }: NamedVersion,
   modules: readonly string[]
 ): Promise<readonly VerifiedClass[]> {
   const { buildBundle } = await import('@instar/bundler')
@@ -109,9 +113,10 @@ async function verifyBundles(
   const generated = (await routelessBundle()).bundle
   for (const upgrade of descriptor.classes.filter(each => each.bundle !== generated)) {
     const { newClass, bundle } = upgrade
-    const source = sourceOf(upgrade, sources, descriptor.classes)
+    const assets = upgrade.uses?.includes('assets') === true ? await findAssets(upgrade, folderOf(bundle)) : undefined
+    const source = sourceOf({ ...upgrade, bundle: assets?.codeBundle ?? bundle }, sources, descriptor.classes)
     if (source !== undefined) compared.add(source)
-    const found = source === undefined ? { same: false } : compare(upgrade, source)
+    const found = source === undefined ? { same: false } : await compare(upgrade, source, assets?.folder)
     verified.push({ newClass, bundle, ...found })
   }
   const unused = sources.find(each => !compared.has(each))
@@ -148,12 +153,30 @@ function sourceOf(
   )
 }
 
-function compare(
+/** Returns the folder from which a bundle's assets were built, and the id that the bundle would have without them. */
+async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: string) {
+  const { bundleOf, readBundle } = await import('@instar/bundler')
+  const { files } = await readBundle(bundleFolder)
+  const index = parseAssetIndex(files.get(assetIndexPath) ?? new Uint8Array())
+  if (index.verdict !== 'accept')
+    throw new InstarError(
+      'BundleInvalid',
+      `The bundle of ${newClass} has no valid index of its assets: do not sign it.`
+    )
+  return { folder: index.value.source, codeBundle: bundleOf(entry, files.get(entry) ?? new Uint8Array()).bundle }
+}
+
+/** @param folder the folder of the assets, relative to the module */
+async function compare(
   { bundle, entry }: ClassUpgrade,
-  { module, built }: Source
-): Omit<VerifiedClass, 'newClass' | 'bundle'> {
-  if (built.bundle === bundle) return { same: true, module }
-  return { same: false, module, ...(built.entry !== entry && { renamed: entry }) }
+  { module, built: code }: Source,
+  folder: string | undefined
+): Promise<Omit<VerifiedClass, 'newClass' | 'bundle'>> {
+  const { withAssets } = await import('@instar/bundler')
+  const built = folder === undefined ? code : await withAssets(code, { entry: module, folder })
+  const compared = { module, ...defined({ assets: folder && resolve(dirname(module), folder) }) }
+  if (built.bundle === bundle) return { same: true, ...compared }
+  return { same: false, ...compared, ...(built.entry !== entry && { renamed: entry }) }
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
@@ -216,9 +239,10 @@ function verifiedText(
   function lineOf(name: string, each: Omit<VerifiedClass, 'newClass'>, uncompared: string): string {
     const head = `${name}, bundle ${each.bundle.slice(0, 16)}`
     if (each.module === undefined) return io.style('yellow', `${head}: ${uncompared}`)
-    if (each.same) return `${head}: matches ${relative(io.cwd, each.module)}.`
+    const assets = each.assets === undefined ? '' : ` with the assets in ${relative(io.cwd, each.assets)}`
+    if (each.same) return `${head}: matches ${relative(io.cwd, each.module)}${assets}.`
     const hint = each.renamed === undefined ? '' : ` The file name counts too, and the bundle has ${each.renamed}.`
-    return io.style('yellow', `${head}: does NOT match ${relative(io.cwd, each.module)}.${hint}`)
+    return io.style('yellow', `${head}: does NOT match ${relative(io.cwd, each.module)}${assets}.${hint}`)
   }
   const noClass = 'NOT compared, because none of the given modules belongs to this class.'
   const noFunction = 'NOT compared. Add its source file to the modules.'

@@ -6,6 +6,7 @@ import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
 import { defined, InstarError } from '@instar/core'
 import { instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
+import { inspectClass } from '../authoring/build-class.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
 import type { Command } from '../command.js'
 import { Refused } from '../exit-code.js'
@@ -143,14 +144,16 @@ async function checkModules(
   specifications: readonly string[],
   init: Omit<CheckUpgradeInit, 'versions' | 'specifications'>
 ): Promise<CheckedModules> {
-  const { buildBundle, buildSpecification } = await import('@instar/bundler')
+  const { buildBundle, buildSpecification, mayHaveAssets } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
   try {
     const built = []
     for (const [i, entry] of entries.entries()) {
       const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
-      built.push({ id: bundle.bundle, path: join(folder, String(i), 'files', bundle.entry) })
+      // The record needs the id of the released bundle, which covers the assets. The check itself needs no assets, so they may be missing.
+      const released = mayHaveAssets(bundle) ? await inspectClass(bundle, entry).catch(() => undefined) : undefined
+      built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
     for (const [i, file] of specifications.entries()) await buildSpecification(file, modules[i] ?? '')

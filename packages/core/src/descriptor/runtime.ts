@@ -14,6 +14,8 @@ export const builtRuntime = '>=0.3.0'
 
 /** The abilities that a bundle can need from its host, and that older releases lack. A class upgrade lists them in `uses` (§16). */
 export const capabilities = [
+  // The gateway serves the assets in the bundle.
+  'assets',
   // The host knows the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
   'derivation',
   // The host has `ctx.isShadow`.

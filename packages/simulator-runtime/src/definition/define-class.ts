@@ -37,6 +37,8 @@ export interface MemberOptions<C extends Contract = Contract> {
 
 /** Options of a class. */
 export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, ClassRelations {
+  /** The folder with the files of a web page, relative to the file that calls `defineClass`. Peers serve them over HTTP. */
+  readonly assets?: string
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
 }
@@ -59,6 +61,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly directory?: object
   /** Present if the class was defined with `defineProgram`. */
   readonly program?: ProgramDefinition
+  /** Only the build reads this. The stack of `callSite` shows the file to which `folder` is relative. */
+  readonly assets?: { readonly folder: string; readonly callSite: Error }
 }
 
 /** Defines a class. Use the result as the default export of the first version, or as `to` of an upgrade. */
@@ -75,6 +79,7 @@ export function defineClass<C extends Contract, Config = unknown>(
   return {
     instar: 'class',
     format: 1,
+    ...(options.assets !== undefined && { assets: { folder: options.assets, callSite: new Error('assets') } }),
     contract,
     implementation: implementation as ClassDefinition['implementation'],
     ...defined({ config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry })

@@ -1,0 +1,157 @@
+// Packs the assets of a class into its bundle. Pages and compiled scripts name other files by pinned URLs, whose id is a hash of all
+// files. So the build first writes a placeholder, then hashes the files, and then replaces the placeholder.
+
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { dirname, join, relative, resolve, sep } from 'node:path'
+import {
+  assetBytesMax,
+  assetFilesMax,
+  assetFolder,
+  assetIndexPath,
+  InstarError,
+  isBundlePath,
+  messageOf,
+  pinnedPrefix,
+  type AssetIndex
+} from '@instar/core'
+import { isInside } from '@instar/disk'
+import { bundleOf, type BuildBundleInit, type BuiltBundle } from './build-bundle.js'
+import { HtmlPage } from './html-page.js'
+import { sha256 } from './manifest-of.js'
+import { compilePageScripts, isScriptSource } from './page-scripts.js'
+import { isEnvironmentFile } from './program-files.js'
+import { projectFileCheck } from './project-files.js'
+import { extractOwnCode } from './source-map.js'
+
+/** Says where the assets of a module are. */
+export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
+  /** The folder of the assets, relative to the folder of `entry`. */
+  readonly folder: string
+  /** The file that defines the class, relative to the same folder. Default: `entry`. */
+  readonly definedIn?: string
+  /** Gets the path of each folder before the build lists it, even if the folder is missing. */
+  readonly onFolder?: (path: string) => void
+}
+
+/** Has the length of an id, so that source maps stay correct. */
+const placeholder = 'INSTAR_ASSETS_ID_000'
+const privateKey = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
+
+/**
+ * Returns the bundle of a module together with its assets. Equal files always give the same bundle id, in any folder.
+ *
+ * @throws InstarError BundleBuildFailed
+ */
+export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit): Promise<BuiltBundle> {
+  const base = realpathSync(dirname(resolve(init.entry)))
+  const folder = resolve(base, init.folder)
+  try {
+    init.onFolder?.(folder)
+    if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true)
+      throw new Error(
+        'there is no such folder; build the page first, or correct `assets`, which is relative to the file that calls defineClass'
+      )
+    const root = realpathSync(folder)
+    if (isInside(root, base) || isInside(root, resolve(base, init.definedIn ?? '')))
+      throw new Error("the folder contains the service's own code; move the page to a folder of its own")
+    const { id, assets } = await buildAssets(root, init)
+    const listed = assets.map(([path, bytes]) => ({ path, bytes, sha256: sha256(bytes) }))
+    const index: AssetIndex = {
+      id,
+      source: relative(base, folder).replaceAll(sep, '/'),
+      files: listed.map(({ bytes: _bytes, ...file }) => file)
+    }
+    const added = new Map(listed.map(each => [`${assetFolder}/${each.sha256}`, each.bytes]))
+    added.set(assetIndexPath, Buffer.from(JSON.stringify(index)))
+    return bundleOf(entry, files.get(entry) ?? new Uint8Array(), added)
+  } catch (cause) {
+    if (cause instanceof InstarError) throw cause
+    const message = `The assets in ${folder} cannot be bundled: ${messageOf(cause)}.`
+    throw new InstarError('BundleBuildFailed', message, { cause })
+  }
+}
+
+/** Whether the text of a module mentions assets. Only an inspection gives the exact answer, but it costs a process. */
+export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
+  return /\bassets\b/.test(extractOwnCode(new TextDecoder().decode(files.get(entry))))
+}
+
+/** Returns the files that the gateway serves, sorted by path. */
+async function buildAssets(root: string, init: AssetsInit) {
+  const found = loadFolder(root, init)
+  const prefix = `${pinnedPrefix}${placeholder}`
+  const pages = [...found].flatMap(([path, bytes]) =>
+    /\.html?$/i.test(path) ? new HtmlPage(path, bytes.toString()) : []
+  )
+  const sources = [...new Set(pages.flatMap(page => page.listSources(found)))]
+  const compiled = await compilePageScripts({ ...init, root, sources, prefix })
+  // A segment of a video stream also ends in `.ts`, but it is binary.
+  const files = new Map([...found].filter(([path, bytes]) => !isScriptSource(path) || bytes.includes(0)))
+  for (const [path, bytes] of compiled) {
+    if (files.has(path)) throw new Error(`${path.slice(1)} has the name of a compiled file; rename it`)
+    files.set(path, bytes)
+  }
+  for (const page of pages) files.set(page.path, Buffer.from(page.pin(prefix, files)))
+  if (files.size === 0) throw new Error('the folder has no files to serve; build the page first')
+  const sorted = [...files].sort(([a], [b]) => (a < b ? -1 : 1))
+  const bytesTotal = sorted.reduce((sum, [, bytes]) => sum + bytes.byteLength, 0)
+  assertWithinLimits(files.size, bytesTotal)
+  const hashes = JSON.stringify(sorted.map(([path, bytes]) => [path, sha256(bytes)]))
+  const id = sha256(Buffer.from(hashes)).slice(0, placeholder.length)
+  for (const [, bytes] of sorted)
+    for (let at = bytes.indexOf(prefix); at >= 0; at = bytes.indexOf(prefix, at))
+      bytes.write(id, at + pinnedPrefix.length)
+  return { id, assets: sorted }
+}
+
+/** Loads the files below `root`, by the paths of their URLs. Skips hidden files and installed packages, and refuses probable secrets. */
+function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, Buffer> {
+  const validateFile = projectFileCheck(resolve(entry))
+  const files = new Map<string, Buffer>()
+  let bytesTotal = 0
+  visit(root, '', [])
+  return files
+
+  function visit(folder: string, prefix: string, parents: readonly string[]): void {
+    if (parents.includes(folder)) throw new Error(`the link ${prefix.slice(0, -1)} forms a loop; remove it`)
+    onFolder?.(folder)
+    for (const name of readdirSync(folder).sort()) {
+      const path = prefix + name
+      if (isEnvironmentFile(path)) throw secretRefused(path)
+      if (isSkipped(name)) continue
+      if (!isBundlePath(path) || `/${path}/` === pinnedPrefix)
+        throw new Error(`the name ${JSON.stringify(path)} is not allowed; rename the file`)
+      const target = existsSync(join(folder, name)) ? realpathSync(join(folder, name)) : undefined
+      if (target === undefined || !isInside(root, target) || relative(root, target).split(sep).some(isSkipped))
+        throw new Error(`the link ${path} leads to no asset inside the folder; remove it, or replace it with a copy`)
+      if (statSync(target).isDirectory()) visit(target, `${path}/`, [...parents, folder])
+      else add(path, target)
+    }
+  }
+
+  function add(path: string, target: string): void {
+    const found = statSync(target)
+    const flaw = found.isFile() ? validateFile(target, found) : `${path} is not a file, a folder or a link; remove it`
+    if (flaw !== undefined) throw new Error(flaw)
+    bytesTotal += found.size
+    assertWithinLimits(files.size + 1, bytesTotal)
+    const bytes = readFileSync(target)
+    if (privateKey.test(bytes.toString('latin1', 0, 16_384))) throw secretRefused(path)
+    files.set(`/${path}`, bytes)
+  }
+}
+
+function isSkipped(name: string): boolean {
+  return name === 'node_modules' || name.endsWith('~') || (name.startsWith('.') && name !== '.well-known')
+}
+
+function secretRefused(path: string): Error {
+  return new Error(`${path} probably holds secrets; move it out of the folder`)
+}
+
+function assertWithinLimits(count: number, bytes: number): void {
+  if (count > assetFilesMax)
+    throw new Error(`there are more than ${assetFilesMax} files; leave out those that the page does not need`)
+  if (bytes > assetBytesMax)
+    throw new Error(`they have more than ${assetBytesMax / 1024 ** 2} MiB together; serve the large files elsewhere`)
+}

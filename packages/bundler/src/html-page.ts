@@ -1,0 +1,120 @@
+// Ties a page to the files of its own release. Only the URL can do that, because all tabs of a browser share their cookies. So the page
+// loads each file by a pinned URL, and relative imports inherit its prefix. An import map pins the other imports: those with absolute
+// paths, and those of inline scripts. Without the map, such a module would also run twice, once under each URL.
+
+import { unescape } from 'node:querystring'
+import { maybeParseJson, pinnedPrefix, toUrlPath } from '@instar/core'
+import { Parser } from 'htmlparser2'
+import { isScriptSource } from './page-scripts.js'
+
+/** An opening tag. `from` and `to` are positions in the text of the page. */
+interface Tag {
+  readonly name: string
+  readonly attributes: Readonly<Record<string, string>>
+  readonly from: number
+  readonly to: number
+}
+
+type Edit = readonly [from: number, to: number, text: string]
+type Files = ReadonlyMap<string, unknown>
+
+/** Stands for the address of the peer, which the build does not know. */
+const origin = 'http://page.invalid'
+const tagsWithSource = new Set(['script', 'img', 'source', 'audio', 'video', 'track'])
+/** Other links keep their URLs. For example, the URL of a manifest identifies an installed application. */
+const loadingLink = /\b(stylesheet|modulepreload|preload|icon)\b/i
+
+/** An HTML file among the assets. */
+export class HtmlPage {
+  readonly path: string
+  readonly #text: string
+  readonly #tags: Tag[] = []
+  readonly #base: string
+
+  /** @param path the path of the page's URL */
+  constructor(path: string, text: string) {
+    this.path = path
+    this.#text = text
+    const parser: Parser = new Parser({
+      onopentag: (name, attributes) =>
+        void this.#tags.push({ name, attributes, from: parser.startIndex, to: parser.endIndex + 1 })
+    })
+    parser.end(text)
+    const own = origin + toUrlPath(path)
+    this.#base = URL.parse(this.#tags.find(tag => tag.name === 'base')?.attributes['href'] ?? '', own)?.href ?? own
+  }
+
+  /** Returns the paths of the page's scripts that must be compiled. @throws Error if one is missing, or is no module */
+  listSources(files: Files): string[] {
+    return this.#tags.flatMap(({ name, attributes: { src, type } }) => {
+      const path = unescape(this.#resolve(src)?.pathname ?? '')
+      if (name !== 'script' || !isScriptSource(path)) return []
+      const subject = `${this.path.slice(1)} loads ${src}`
+      if (!files.has(path)) throw new Error(`${subject}, which is not in the folder; correct the path`)
+      if (type !== 'module') throw new Error(`${subject} as a classic script; add type="module"`)
+      return path
+    })
+  }
+
+  /** Returns the text of the page, in which the URL of each loaded file begins with `prefix`. */
+  pin(prefix: string, files: Files): string {
+    const edits = [...this.#pinImports(prefix), ...this.#tags.flatMap(tag => this.#pinTag(tag, prefix, files))]
+    return edits
+      .sort(([a], [b]) => a - b)
+      .reduceRight((text, [from, to, added]) => text.slice(0, from) + added + text.slice(to), this.#text)
+  }
+
+  /** Returns undefined unless the reference leads to the peer. */
+  #resolve(reference: string | undefined): URL | undefined {
+    const url = reference ? URL.parse(reference, this.#base) : null
+    return url?.origin === origin ? url : undefined
+  }
+
+  #pinTag({ name, attributes, from, to }: Tag, prefix: string, files: Files): Edit[] {
+    if (name === 'link' ? !loadingLink.test(attributes['rel'] ?? '') : !tagsWithSource.has(name)) return []
+    const key = name === 'link' ? 'href' : 'src'
+    const url = this.#resolve(attributes[key])
+    if (url === undefined) return []
+    const [path, pinned] = [unescape(url.pathname), prefix + url.pathname]
+    const ending = isScriptSource(path) && !files.has(path) ? '.js' : ''
+    if (!files.has(path + ending)) return []
+    const hasStyles = name === 'script' && ending !== '' && files.has(`${path}.css`)
+    const styles = hasStyles ? formatTag('link', { rel: 'stylesheet', href: `${pinned}.css` }) : ''
+    return [[from, to, styles + formatTag(name, { ...attributes, [key]: pinned + ending + url.search + url.hash })]]
+  }
+
+  /** Adds an import map, or extends that of the page, because some browsers take only one. */
+  #pinImports(prefix: string): Edit[] {
+    const scripts = this.#tags.filter(tag => tag.name === 'script')
+    if (scripts.length === 0 || this.#resolve('/') === undefined) return []
+    const imports = { '/': `${prefix}/`, [pinnedPrefix]: pinnedPrefix }
+    const own = scripts.find(tag => tag.attributes['type'] === 'importmap')
+    if (own === undefined) {
+      const at = this.#tags.find(tag => tag.name !== 'html' && tag.name !== 'head')?.from ?? 0
+      return [[at, at, `<script type="importmap">${JSON.stringify({ imports })}</script>`]]
+    }
+    const end = own.to + this.#text.slice(own.to).search(/<\/script|$/i)
+    const map = this.#pinSpecifiers(maybeParseJson(this.#text.slice(own.to, end)), prefix)
+    if (typeof map !== 'object' || map === null)
+      throw new Error(`the import map of ${this.path.slice(1)} is not a JSON object; correct it`)
+    const merged = { ...map, imports: { ...imports, ...(map as { imports?: object }).imports } }
+    return [[own.to, end, JSON.stringify(merged).replaceAll('<', '\\u003c')]]
+  }
+
+  /** Pins the paths in a part of an import map. A key keeps its plain form too, because an absolute import still has that form. */
+  #pinSpecifiers(value: unknown, prefix: string): unknown {
+    if (typeof value === 'string')
+      return (/^\.{0,2}\//.test(value) ? this.#resolve(value)?.href.replace(origin, prefix) : undefined) ?? value
+    if (typeof value !== 'object' || value === null) return value
+    return Object.fromEntries(
+      Object.entries(value).flatMap(([key, inner]) =>
+        [key, this.#pinSpecifiers(key, prefix)].map(each => [each, this.#pinSpecifiers(inner, prefix)])
+      )
+    )
+  }
+}
+
+function formatTag(name: string, attributes: Tag['attributes']): string {
+  const quote = (value: string): string => `"${value.replaceAll('&', '&amp;').replaceAll('"', '&quot;')}"`
+  return `<${[name, ...Object.entries(attributes).map(([key, value]) => `${key}=${quote(value)}`)].join(' ')}>`
+}

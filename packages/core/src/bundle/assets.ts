@@ -1,0 +1,40 @@
+import * as z from 'zod'
+import { parseBoundedJson } from '../codec/json.js'
+import { hexDigest } from '../descriptor/fields.js'
+import { accept, reject, type Verdict } from '../verdict.js'
+
+/** The size limit for all assets of a class together. A peer verifies them whenever it starts a host. */
+export const assetBytesMax = 64 * 1024 * 1024
+/** The maximum number of assets of a class. */
+export const assetFilesMax = 5000
+/** The path of the {@link AssetIndex} in a bundle. */
+export const assetIndexPath = 'assets.json'
+/** The folder of a bundle that holds the assets. Each file is named by its hash, because a bundle of modules allows only portable names. */
+export const assetFolder = 'assets'
+/** The start of a pinned URL, `/_instar/<id>/<path>`, which names an asset of one release. */
+export const pinnedPrefix = '/_instar/'
+
+const assetIndexSchema = z.object({
+  /** Identifies these assets in pinned URLs. Releases with equal assets share the id, so browsers keep their cached copies. */
+  id: z.string().regex(/^[0-9a-f]{20}$/),
+  /** The author's folder, relative to the module. With it, a reviewer repeats the build without running the code. */
+  source: z.string(),
+  /** Each `path` is the decoded path of a URL. */
+  files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigest }))
+})
+
+/** The list of the files that the gateway serves for a class. */
+export type AssetIndex = Readonly<z.infer<typeof assetIndexSchema>>
+
+/** Reads the index of a bundle's assets. Never throws. */
+export function parseAssetIndex(bytes: Uint8Array): Verdict<AssetIndex> {
+  const json = parseBoundedJson(bytes, { bytesMax: 1024 * assetFilesMax, depthMax: 4, itemsMax: 8 * assetFilesMax })
+  if (json.verdict !== 'accept') return json
+  const { data } = assetIndexSchema.safeParse(json.value)
+  return data === undefined ? reject('NotAManifest', 'the index of the assets is not valid') : accept(data)
+}
+
+/** Converts the path of an asset to the path of a URL. */
+export function toUrlPath(path: string): string {
+  return encodeURI(path).replace(/[?#]/g, encodeURIComponent)
+}
