@@ -3,8 +3,16 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { instarPath, type LocalPeer } from '@instar/local-network'
 import axe from 'axe-core'
-import { chromium, type Page } from 'playwright-core'
+import { chromium, type Browser, type Page } from 'playwright-core'
 import { expect, onTestFinished } from 'vitest'
+
+/** Starts the machine's Chromium, and closes it after the test. */
+export async function launchChromium(): Promise<Browser> {
+  const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim()
+  const browser = await chromium.launch({ executablePath, args: ['--no-proxy-server', '--disable-gpu'] })
+  onTestFinished(() => browser.close())
+  return browser
+}
 
 /** Runs `instar open` for a peer, and shows its address in Chromium. `errors` collects the errors of the browser's console. */
 export async function openDashboard({ dataDirectory }: LocalPeer) {
@@ -12,9 +20,7 @@ export async function openDashboard({ dataDirectory }: LocalPeer) {
   const command = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] })
   onTestFinished(() => void command.kill())
   const [line] = (await once(createInterface(command.stdout), 'line')) as [string]
-  const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim()
-  const browser = await chromium.launch({ executablePath, args: ['--no-proxy-server', '--disable-gpu'] })
-  onTestFinished(() => browser.close())
+  const browser = await launchChromium()
   const page = await browser.newPage({ permissions: ['clipboard-read', 'clipboard-write'] })
   const errors: string[] = []
   page.setDefaultTimeout(60_000)

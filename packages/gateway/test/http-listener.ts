@@ -11,6 +11,7 @@ import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
 import { expect, onTestFinished } from 'vitest'
 import { GrpcConnection } from '../src/grpc/grpc-connection.js'
+import type { ServedAssets } from '../src/http/assets.js'
 import { KeyStore } from '../src/http/key-store.js'
 import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
 import { Listener } from '../src/http/listener.js'
@@ -23,6 +24,7 @@ import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {
   readonly settings?: Partial<HttpSettings>
+  readonly assets?: ServedAssets
   readonly holdMs?: number
   readonly sample?: ReadSample
   readonly refusal?: CallError
@@ -59,6 +61,7 @@ const echo: RequestListener = ({ url, headers }, response) =>
 /** Starts a listener in front of an HTTP server that acts as the program. Both stop when the test ends. */
 export async function startListener({
   settings,
+  assets,
   holdMs = 60_000,
   refusal,
   sample,
@@ -84,6 +87,7 @@ export async function startListener({
   const listener = new Listener({
     ...{ limits, holdMs, keys, access, sample, programGate: gate, log: pino({ enabled: false }) },
     settings: { address: '0', ...settings },
+    assets: () => assets,
     served: () => serving,
     isProgram: () => subscribe === undefined,
     isGrpc: () => grpcPort !== undefined,

@@ -27,6 +27,12 @@ export function assertClass(token: Token, className: string): void {
   if (token.class !== undefined && token.class !== className) throw outOfScope(token)
 }
 
+/** Checks that a token allows the assets of a class, which count as a query without a name. @throws CallError NotAdmitted */
+export function assertMayReadAssets(token: Token, className: string): void {
+  assertClass(token, className)
+  if (!allows(token, undefined, true)) throw outOfScope(token)
+}
+
 /** Checks that a token allows an HTTP request. @throws CallError NotAdmitted */
 export function assertRequestInScope(
   token: Token,

@@ -10,6 +10,7 @@ import { assertRequestInScope } from '../access/scope.js'
 import type { Rpc } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
 import { assertIntendedMethod, assertNoProgram } from './fetch-protocol.js'
+import type { ServedAssets } from './assets.js'
 import type { KeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
 import { Refusal } from './problem.js'
@@ -24,6 +25,8 @@ export interface DispatcherInit {
   /** How long a request may wait while the service is being replaced or restarted. */
   readonly holdMs: number
   readonly served: () => Served
+  /** Returns undefined if no release has assets to serve. */
+  readonly assets?: () => ServedAssets | undefined
   readonly isProgram: () => boolean
   /** Whether the listener's endpoint has the kind `grpc` in the running version. */
   readonly isGrpc?: () => boolean

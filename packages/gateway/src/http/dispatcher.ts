@@ -8,6 +8,7 @@ import {
 } from '@instar/simulator-runtime/codec'
 import { allows, assertClass, safeVerbs } from '../access/scope.js'
 import { ContractRoutes } from '../access/contract-routes.js'
+import { maybeServeAsset } from './assets.js'
 import { nextBatch } from './batch.js'
 import { servedContractId } from './contract-version.js'
 import { countPiped, deliver, notRunning, targetOf, type DispatcherInit } from './delivery.js'
@@ -79,10 +80,17 @@ export class Dispatcher {
 
   #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
     return deliver(this.#init, exchange, {
-      attempt: mayHaveRun => this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun }),
+      attempt: mayHaveRun =>
+        this.#maybeServeAsset(exchange) ?? this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun }),
       isRepeatable: () => repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined,
       isRepeat: keyed?.isRepeat
     })
+  }
+
+  #maybeServeAsset(exchange: Exchange): Promise<undefined> | undefined {
+    const { verb } = exchange.head
+    const assets = verb === 'GET' || verb === 'HEAD' ? this.#init.assets?.() : undefined
+    return assets && maybeServeAsset(exchange, assets, this.#init.served())
   }
 
   #attempt(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> | 'wait' {

@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { CallError } from '@instar/core'
 import { AdmittedRequest, type AdmittedInit } from './admitted-request.js'
 import { Refusal, type Answer } from './problem.js'
-import { reply, writeHead } from './reply.js'
+import { reply, setHeaders, writeHead } from './reply.js'
 
 const noBytes = Buffer.alloc(0)
 
@@ -79,6 +79,12 @@ export class Exchange extends AdmittedRequest {
   writeHead(status: number, headers: readonly string[]): void {
     this.canRepeat = false
     writeHead(this.response, this.init.settings, status, headers)
+  }
+
+  /** Sets the headers of a response whose status and body a library writes. */
+  setHeaders(headers: readonly string[]): void {
+    this.canRepeat = false
+    setHeaders(this.response, this.init.settings, headers)
   }
 
   reply(answer: Answer): void {

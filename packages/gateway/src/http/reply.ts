@@ -14,10 +14,22 @@ export function writeHead(
   status: number,
   headers: readonly string[]
 ): void {
+  response.writeHead(status, completeHeaders(response, settings, headers))
+}
+
+/** Like {@link writeHead}, for a response whose status and body a library writes. */
+export function setHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): void {
+  const all = completeHeaders(response, settings, headers)
+  response.removeHeader('vary')
+  for (let at = 0; at < all.length; at += 2) response.appendHeader(all[at] ?? '', all[at + 1] ?? '')
+}
+
+function completeHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): string[] {
   const origin = allowedOrigin(response.req.headers, settings)
   const all = origin === undefined ? [...headers] : withCors(headers, origin, response.req)
   all.push('vary', settings.origins === undefined ? 'Instar-Version' : 'Instar-Version, Origin')
-  response.writeHead(status, all)
+  if (response.hasHeader('vary')) all.push('vary', String(response.getHeader('vary')))
+  return all
 }
 
 /**

@@ -28,8 +28,9 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
   events.on('stateChanged', () => {
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
+  const assets = () => parts.assetReleases.served()
   const create = (own: Partial<HttpSettings>): Listener =>
-    new Listener({ ...listenerInit(parts), settings: { ...settings, ...own }, keys, whyNoEndpoint })
+    new Listener({ ...listenerInit(parts), settings: { ...settings, ...own }, keys, whyNoEndpoint, assets })
   const main = create({})
   const further = Object.entries(settings.versions ?? {}).map(
     ([version, address]) => [version, create({ address, version: Number(version) })] as const

@@ -10,6 +10,7 @@ import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network
 import { BundleStore } from '@instar/network/store'
 import { bootId } from '@instar/sandbox'
 import { isAuthorPass } from '@instar/signer'
+import { AssetReleases } from '../storage/asset-releases.js'
 import { Cleaner } from '../storage/cleaner.js'
 import { DataWatch } from '../storage/data-watch.js'
 import { installationFolder, installationProblem } from '../installation.js'
@@ -292,8 +293,15 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
   const { paths } = directory
 
+  const assetReleases = new AssetReleases({
+    ...{ bundles, wallMs, log, directory: paths.bundles },
+    state: () => engine.state,
+    routes: () => engine.routes()
+  })
+  events.on('stateChanged', () => assetReleases.recordRunning())
   const cleaner = new Cleaner({
     ...{ bundles, driver, paths, scratch, wallMs, log },
+    neededByPages: () => assetReleases.neededBundles(),
     onStates: states => input({ fact: 'oldStates', states })
   })
   const garbage = new GarbageCollection({
@@ -329,5 +337,5 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   })
   events.on('effect', effect => performer.perform(effect))
 
-  return { garbage, stateRehearsals, performer }
+  return { assetReleases, garbage, stateRehearsals, performer }
 }

@@ -362,6 +362,7 @@ export class Peer extends PeerEventTarget {
     parts.ports.stop()
     await parts.dataWatch.stop()
     await parts.engine.stop()
+    await parts.assetReleases.flush()
     await parts.server.stop()
     await parts.metricsServer?.stop()
     parts.liveness.stop()

@@ -47,6 +47,8 @@ export interface CleanerInit {
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly log: Pick<Logger, 'info' | 'warn'>
+  /** Returns the bundles whose assets open pages may still load. They stay, although the core does not need them. */
+  readonly neededByPages: () => readonly string[]
   /** Runs after every cleanup, and receives the old states that still exist. */
   readonly onStates: (states: readonly OldState[]) => void
 }
@@ -124,7 +126,7 @@ export class Cleaner {
   async #unneededBundles({ bundles: toKeep, isAsked }: Keep): Promise<LeftOver[]> {
     const { bundles, wallMs } = this.#init
     if (toKeep === 'all') return []
-    const needed = new Set(toKeep)
+    const needed = new Set([...toKeep, ...this.#init.neededByPages()])
     const known = await this.#unneededSince()
     const found: LeftOver[] = []
     for (const bundle of await bundles.onDisk()) {

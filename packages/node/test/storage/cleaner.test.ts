@@ -31,8 +31,9 @@ beforeEach(async () => {
 
 afterEach(() => rm(root, { recursive: true }))
 
-function cleaner(): Cleaner {
+function cleaner(neededByPages: readonly string[] = []): Cleaner {
   return new Cleaner({
+    neededByPages: () => neededByPages,
     bundles,
     driver: {
       keepStates: stay => {
@@ -55,6 +56,13 @@ async function put(text: string): Promise<string> {
   const manifest = encodeManifest({ format: 1, files: [file] })
   return bundles.put(manifest, new Map([['index.js', bytes]]))
 }
+
+test('keeps a bundle that only open pages need, even if the operator asks for a cleanup', async () => {
+  const [page] = [await put('page'), await put('other')]
+  nowMs += dayMs
+  await cleaner([page]).clean({ bundles: [], states: 'all', isAsked: true })
+  expect(bundles.list()).toEqual([page])
+})
 
 test('removes a bundle that was unneeded for a day, across restarts, and resets that time if the bundle is needed again', async () => {
   const [old, current] = [await put('old'), await put('current')]

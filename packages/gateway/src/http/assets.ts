@@ -1,0 +1,120 @@
+// Decides which requests get an asset, and from which release. A page loads its files by pinned URLs, which name their release. All other
+// URLs belong to the running release. The path of a request is only a key in the signed index, and never reaches the file system.
+
+import { unescape } from 'node:querystring'
+import { CallError, pinnedPrefix, toUrlPath } from '@instar/core'
+import { ContractRoutes } from '../access/contract-routes.js'
+import { assertMayReadAssets } from '../access/scope.js'
+import type { Exchange } from './exchange.js'
+import type { RequestHead } from './request-head.js'
+import type { Served } from './route-request.js'
+import type { Asset } from './send-asset.js'
+
+/** The assets of one release. */
+export interface AssetSet {
+  /** Names the assets in pinned URLs. */
+  readonly id: string
+  readonly className: string
+  /** The assets by their paths, such as `/index.html`. */
+  readonly files: ReadonlyMap<string, Asset>
+}
+
+/** The releases whose assets a peer may serve now. */
+export interface ServedAssets {
+  /** Returns the assets of a served version, by default of the running one. Undefined if it has none. */
+  at(version: number | undefined): AssetSet | undefined
+  /** Returns the assets that a pinned URL names. */
+  withId(id: string): AssetSet | undefined
+  /** Returns the assets of the releases that the peer has run lately, the latest first. */
+  recent(): readonly AssetSet[]
+}
+
+type Choice = { readonly set: AssetSet } & ({ readonly asset: Asset } | { readonly location: string })
+
+const pinnedPath = new RegExp(`^${pinnedPrefix}([0-9a-f]+)(/.*)$`)
+const htmlPath = /\.html?$/i
+
+/**
+ * Answers a GET or HEAD with an asset. Returns undefined if the request is for the service.
+ *
+ * @throws CallError NotAdmitted, UnknownMethod
+ */
+export function maybeServeAsset(
+  exchange: Exchange,
+  assets: ServedAssets,
+  served: Served
+): Promise<undefined> | undefined {
+  const { head, token } = exchange
+  if (exchange.isWebSocket || exchange.member !== undefined || head.path.startsWith('/.instar/')) return undefined
+  const isPinned = head.path.startsWith(pinnedPrefix)
+  const choice = isPinned ? choosePinned(head, assets) : choosePlain(head, assets, served)
+  // One URL can give a page or the result of a query. Without this header, the browser's back button could show the result.
+  if (!isPinned) exchange.response.setHeader('vary', 'Accept')
+  if (choice === undefined) return undefined
+  if (token !== undefined) assertMayReadAssets(token, choice.set.className)
+  if ('asset' in choice)
+    return import('./send-asset.js').then(({ sendAsset }) => sendAsset(exchange, choice.asset, isPinned))
+  const location = toUrlPath(choice.location) + (exchange.request.url ?? '').slice(head.path.length)
+  exchange.reply({ status: 307, headers: ['location', location, 'cache-control', 'no-store'], body: new Uint8Array() })
+  return Promise.resolve(undefined)
+}
+
+function choosePinned(head: RequestHead, assets: ServedAssets): Choice {
+  const [, id = '', path = ''] = pinnedPath.exec(unescape(head.path)) ?? []
+  const set = assets.withId(id)
+  const asset = set?.files.get(path)
+  if (set === undefined || asset === undefined)
+    throw new CallError('UnknownMethod', {
+      message: `This peer does not serve ${head.path.slice(0, 200)}. Its release may be halted or too old: reload the page.`
+    })
+  // A link must not open an old page, whose faults a patch may have fixed.
+  return htmlPath.test(path) && acceptsHtml(head) ? { set, location: path } : { set, asset }
+}
+
+function choosePlain(head: RequestHead, assets: ServedAssets, { facades }: Served): Choice | undefined {
+  // Until the first host has started, the routes are unknown. The request waits like a call.
+  if (facades.length === 0) return undefined
+  const path = unescape(head.path)
+  const methods = facades.flatMap(facade => ContractRoutes.of(facade).find(head.verb, head.path) ?? [])
+  const declared = methods.filter(method => method.http !== undefined)
+  const isPage = isNavigation(head)
+  // Only a route with parameters yields to a file, because `/{name}` would hide all files.
+  if ((isPage ? declared : methods).some(method => !method.path.includes('{'))) return undefined
+  const set = assets.at(head.version)
+  const file = path.endsWith('/') ? `${path}index.html` : path
+  if (isPage) return findAsset(set, file) ?? (declared.length === 0 ? choosePage(set, path) : undefined)
+  const referring = referringSet(head, assets)
+  if (referring?.files.has(path) === true) return { set: referring, location: pinnedPrefix + referring.id + path }
+  const current = findAsset(set, file)
+  if (current !== undefined || methods.length > 0 || htmlPath.test(file) || acceptsHtml(head)) return current
+  // Bundlers load some files by absolute URLs that they compute. The hash in such a name identifies the release.
+  const earlier = assets.recent().find(each => each.files.has(path))
+  return findAsset(earlier, path)
+}
+
+/** Chooses the page for a navigation that names no file. */
+function choosePage(set: AssetSet | undefined, path: string): Choice | undefined {
+  // The relative links of a folder's page need the final slash.
+  if (set?.files.has(`${path}/index.html`) === true) return { set, location: `${path}/` }
+  return findAsset(set, `${path}.html`) ?? findAsset(set, '/index.html')
+}
+
+function findAsset(set: AssetSet | undefined, path: string): Choice | undefined {
+  const asset = set?.files.get(path)
+  return set && asset && { set, asset }
+}
+
+/** Returns the release of the stylesheet or worker that has sent a request. The page's import map does not reach their absolute URLs. */
+function referringSet({ headers: { referer = '' } }: RequestHead, assets: ServedAssets): AssetSet | undefined {
+  const [, id] = pinnedPath.exec(URL.parse(referer)?.pathname ?? '') ?? []
+  return id === undefined ? undefined : assets.withId(id)
+}
+
+/** Whether a browser opens the URL as a page. `Sec-Fetch-Mode` would be exact, but browsers omit it without TLS. */
+function isNavigation(head: RequestHead): boolean {
+  return acceptsHtml(head) && head.headers['instar-version'] === undefined && !/[?&]args=/.test(head.url)
+}
+
+function acceptsHtml({ headers }: RequestHead): boolean {
+  return headers.accept?.includes('text/html') === true
+}
