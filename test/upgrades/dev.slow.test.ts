@@ -183,6 +183,23 @@ describe('instar dev with a class', { timeout }, () => {
     expect(await call(0, 'add')).toBe('1004')
   })
 
+  test('serves a page whose folder appears later, and releases the edits of its files', async () => {
+    const read = async (path: string) => (await fetch(ready.peers[0]!.http + path)).text()
+    await edit('tally.ts', '{ config:', "{ assets: './public', config:")
+    expect((await dev.next('failed')).message).toContain('there is no such folder')
+    await mkdir(join(folder, 'built'))
+    await save('built/index.html', '<script type="module" src="app.ts"></script>')
+    await save('built/app.ts', "import '../view.ts'")
+    await save('view.ts', "document.title = 'first'")
+    await rename(join(folder, 'built'), join(folder, 'public'))
+    await expect.poll(() => read('/app.ts.js'), { timeout: 30_000 }).toContain('"first"')
+    await expectOutput({ type: 'released', pages: [{ version: 2, url: `${ready.peers[0]!.http}/` }] })
+    await edit('view.ts', 'first', 'second')
+    await expect.poll(() => read('/app.ts.js'), { timeout: 30_000 }).toContain('"second"')
+    await save('public/new.txt', 'added')
+    await expect.poll(() => read('/new.txt'), { timeout: 30_000 }).toBe('added')
+  })
+
   test('leaves no process and no file when its terminal closes', () => expectCleanEnd('SIGHUP', 130))
 })
 

@@ -10,6 +10,7 @@ export interface DevReport {
   readonly message: string
   readonly dashboard: string
   readonly upgrade: number
+  readonly pages: ReadonlyArray<{ readonly version: number; readonly url: string }>
   readonly peers: ReadonlyArray<Readonly<Record<'name' | 'data' | 'http' | 'inspect', string>>>
 }
 

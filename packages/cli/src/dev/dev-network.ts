@@ -67,6 +67,19 @@ export class DevNetwork {
     return this.peers.filter(each => each.running)
   }
 
+  /** The URL of each version's page. Without an upgrade, the URL names no version, so it stays valid after a save. */
+  get pages(): Array<{ readonly version: number; readonly url: string }> {
+    const { classes, upgrade } = this.#code
+    return [...classes, ...upgrade].flatMap(module => {
+      const { assets, oldClass, newClass } = module.facts
+      const version = classes.includes(module) ? this.base : this.upgrade
+      const peer = this.running.find(each => each.place.className === (oldClass ?? newClass))
+      if (assets === undefined || version === undefined || peer === undefined) return []
+      const query = this.upgrade === undefined ? '' : `?instar-version=${version}`
+      return { version, url: `http://127.0.0.1:${peer.place.ports.http}/${query}` }
+    })
+  }
+
   /** Creates the network, and waits until all peers serve and know each other. Call `stop` even if this fails. */
   async start(): Promise<void> {
     const { directory, io, signal, config, onOutput } = this.#init

@@ -247,7 +247,7 @@ class DevScreen {
     const peers = network.peers.map(toRecord)
     const key = (letter: string, words: string) => `${io.style('bold', `[${letter}]`)} ${words}`
     const upgradeKeys = network.upgrade === undefined ? [] : [key('u', 'upgrade'), key('r', 'roll back')]
-    io.result({ type: 'ready', peers, dashboard, upgrade: network.upgrade }, () => [
+    io.result({ type: 'ready', peers, dashboard, upgrade: network.upgrade, pages: network.pages }, () => [
       '',
       io.table(
         ['PEER', 'RUNS', 'HTTP', 'DEBUGGER'],
@@ -257,6 +257,7 @@ class DevScreen {
         })
       ),
       '',
+      this.#pageLines(network.pages),
       `${io.style('dim', 'Dashboard')}  ${dashboard}`,
       `${io.style('dim', 'Methods')}    instar call --data ${peers[0]?.data}`,
       '',
@@ -268,12 +269,16 @@ class DevScreen {
   }
 
   /** Reports a finished operation, with the version of each peer unless all run the newest one. */
-  done(type: string, words: string, { peers, base, upgrade }: DevNetwork): void {
+  done(type: string, words: string, { peers, base, upgrade, pages }: DevNetwork): void {
     const io = this.#io
     const isEven = upgrade === undefined && peers.every(each => each.running)
     const states = isEven ? '' : peers.map(each => `  ${each.name} ${stateOf(each)}`).join('')
-    const record = { type, version: base, upgrade, peers: peers.map(toRecord) }
-    io.result(record, () => `${io.style('green', '✓')} ${words}${io.style('dim', states)}`)
+    const record = { type, version: base, upgrade, peers: peers.map(toRecord), pages }
+    io.result(record, () => [
+      `${io.style('green', '✓')} ${words}${io.style('dim', states)}`,
+      // Each release gives the upgrade a new number.
+      type === 'released' && upgrade !== undefined ? this.#pageLines(pages) : []
+    ])
   }
 
   progress(words: string): void {
@@ -304,6 +309,10 @@ class DevScreen {
     io.result({ type: 'output', peer: peer.name, ...output }, () =>
       lines.map(line => `${this.#name(network, peer)}${padding} │ ${io.style(outputColours[output.kind], line)}`)
     )
+  }
+
+  #pageLines(pages: DevNetwork['pages']): string[] {
+    return pages.map(({ version, url }) => `${this.#io.style('dim', `Page v${version}`.padEnd(9))}  ${url}`)
   }
 
   #name({ peers }: DevNetwork, peer: DevPeer): string {

@@ -19,6 +19,8 @@ interface Module {
   readonly copy: string
   spare?: Inspection | undefined
   last?: BuiltClass
+  /** The id of the last bundle without its assets. */
+  lastCode?: string
 }
 
 interface SourcesInit {
@@ -33,11 +35,12 @@ interface SourcesInit {
 /** An editor can save a file in several steps. The build begins when no file has changed for this long. */
 const quietMs = 15
 
-/** Builds the author's modules, and watches all files that they import, except installed packages. */
+/** Builds the author's modules, and watches their assets and all files that they import, except installed packages. */
 export class Sources {
   readonly #init: SourcesInit
   readonly #modules: readonly Module[]
   readonly #files = new Set<string>()
+  readonly #assetFolders = new Set<string>()
   readonly #watchers = new Map<string, FSWatcher>()
   #isBroken = false
   #timer: NodeJS.Timeout | undefined
@@ -66,30 +69,30 @@ export class Sources {
     for (const { spare } of this.#modules) spare?.cancel()
   }
 
-  async #buildOne(module: Module, signal: AbortSignal): Promise<BuiltClass> {
+  async #rebuild(module: Module, signal: AbortSignal): Promise<BuiltClass> {
     const { entry, copy, last } = module
-    const built = await this.#bundle(entry)
+    const onSource = (path: string): void => this.#watch(path)
+    const code = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource })
     signal.throwIfAborted()
-    const isSame = built.bundle === last?.built.bundle
-    if (isSame && last.builtProgram === undefined) return last
-    writeFileSync(copy, built.files.get(built.entry) ?? '')
-    const { run, cancel } = module.spare ?? prepareInspection(copy)
-    module.spare = undefined
-    signal.addEventListener('abort', cancel)
-    const next = await toBuiltClass(built, entry, copy, run())
+    const facts = last && code.bundle === module.lastCode ? Promise.resolve(last.facts) : inspect(module, code, signal)
+    // A browser always has a debugger.
+    const assets = { forDebugger: true, onSource, onFolder: (path: string) => this.#watchAssets(path) }
+    const next = await toBuiltClass(code, entry, copy, facts, assets)
+    const isSame = next.built.bundle === last?.built.bundle
     module.last = isSame && isSameJson(next.builtProgram?.program, last.builtProgram?.program) ? last : next
+    module.lastCode = code.bundle
     return module.last
   }
 
-  async #bundle(entry: string): Promise<BuiltClass['built']> {
+  async #buildOne(module: Module, signal: AbortSignal): Promise<BuiltClass> {
     try {
-      return await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource: path => this.#watch(path) })
+      return await this.#rebuild(module, signal)
     } catch (thrown) {
       const watched = this.#files.size + this.#watchers.size
-      for (const path of missingImportsOf(thrown, entry)) this.#watch(firstMissing(path))
+      for (const path of missingImportsOf(thrown, module.entry)) this.#watch(firstMissing(path))
       if (this.#files.size + this.#watchers.size === watched) throw thrown
       // The file may have appeared before it was watched.
-      return this.#bundle(entry)
+      return this.#buildOne(module, signal)
     }
   }
 
@@ -97,7 +100,17 @@ export class Sources {
   #watch(path: string): void {
     if (path.includes(`${sep}node_modules${sep}`)) return
     this.#files.add(path)
-    const folder = dirname(path)
+    this.#watchFolder(dirname(path))
+  }
+
+  /** Watches the parent too, because another build tool may remove the folder and create it again. */
+  #watchAssets(folder: string): void {
+    this.#watch(firstMissing(folder))
+    this.#assetFolders.add(folder)
+    if (existsSync(folder)) this.#watchFolder(folder)
+  }
+
+  #watchFolder(folder: string): void {
     if (this.#watchers.has(folder)) return
     const fail = (thrown: unknown) =>
       this.#init.onProblem(`Changes in ${folder} are not noticed: ${messageOf(thrown)}.`)
@@ -117,10 +130,20 @@ export class Sources {
     }
     // A failed build may have missed an imported file that appears only now.
     const mayMend = this.#isBroken && /\.([cm]?[jt]sx?|json)$/.test(name)
-    if (!isRemoved && !mayMend && !this.#files.has(join(folder, name))) return
+    // Editors keep hidden files beside an open one.
+    const isAsset = this.#assetFolders.has(folder) && (this.#isBroken || !name.startsWith('.'))
+    if (!isRemoved && !mayMend && !isAsset && !this.#files.has(join(folder, name))) return
     clearTimeout(this.#timer)
     this.#timer = setTimeout(this.#init.onSave, quietMs)
   }
+}
+
+function inspect(module: Module, code: BuiltClass['built'], signal: AbortSignal): Promise<BuiltClass['facts']> {
+  writeFileSync(module.copy, code.files.get(code.entry) ?? '')
+  const { run, cancel } = module.spare ?? prepareInspection(module.copy)
+  module.spare = undefined
+  signal.addEventListener('abort', cancel)
+  return run()
 }
 
 /** Returns the outermost missing folder of a path, or else the path. */
