@@ -26,6 +26,7 @@ const limitSections = {
   HTTP: ['defaultHttpLimits'],
   Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
+  Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],
   'Known peers': ['admittedMax', 'strangersMax'],
   Connections: ['connectionLimits', 'pingLimits', 'rollCallLimits'],
   Relays: ['relayLimits', 'relayedPerConnectionMax'],
