@@ -86,6 +86,7 @@ export {
   tokenSecretPattern,
   type Token
 } from './call/token.js'
+export { parseTraceparent } from './call/traceparent.js'
 export { extendTrail } from './call/call-trail.js'
 export { isAnonymousCaller, isHttpCaller, shownCaller, toCallerName, type CallerIdentity } from './caller-name.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'

@@ -1,4 +1,4 @@
-import { accept, reject, type Verdict } from '@instar/core'
+import { accept, parseTraceparent, reject, type Verdict } from '@instar/core'
 import { readUint32, writeUint32 } from '../frame/frame.js'
 import { isUtf8 } from 'node:buffer'
 
@@ -12,6 +12,7 @@ import { isUtf8 } from 'node:buffer'
  * - `u48 watch id`
  * - `u8 hops | u8 n, trail`
  * - `u8 kind | u8 n, peer`
+ * - `u8 n, traceparent`
  */
 export interface CallHeader {
   readonly version: number
@@ -45,9 +46,11 @@ export interface CallHeader {
   readonly hops?: number
   /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendTrail` in the core. */
   readonly trail?: string
+  /** A W3C trace context in version 00. A peer before 0.5.0 refuses a header with this field. */
+  readonly traceparent?: string | undefined
 }
 
-export const callHeaderBytesMax = 1024
+export const callHeaderBytesMax = 1088
 
 /** The kinds of call. A call header encodes the kind as an index into this list. */
 const callKinds = ['query', 'command', 'flow'] as const
@@ -58,10 +61,11 @@ const flagHost = 2
 const flagHops = 4
 const flagRepeat = 8
 const flagOutgoing = 16
+const flagTrace = 32
 const flagWatch = 64
 /** Flags for the header fields that are allowed only between a peer process and its host process. */
 const flagsLocal = flagHost | flagOutgoing | flagWatch
-const flagsPublic = flagSession | flagHops | flagRepeat
+const flagsPublic = flagSession | flagHops | flagRepeat | flagTrace
 const uint32Max = 0xffffffff
 const uint48Max = 2 ** 48 - 1
 const fixedBytes = 17
@@ -120,6 +124,9 @@ const fields = {
   method: textField('method'),
   caller: textField('caller'),
   trail: textField('trail'),
+  traceparent: new TextField('utf8', text => {
+    if (parseTraceparent(text) !== text) throw new RangeError('traceparent of a call has the wrong form')
+  }),
   peer: textField('peer')
 }
 
@@ -171,6 +178,10 @@ export function writeCallHeader(target: Buffer, start: number, header: CallHeade
   if (peer !== undefined) {
     target[at] = callKinds.indexOf(header.kind ?? 'command')
     at = writeText(target, at + 1, peer, fields.peer)
+  }
+  if (header.traceparent !== undefined) {
+    target[start] |= flagTrace
+    at = writeText(target, at, header.traceparent, fields.traceparent)
   }
   return at
 }
@@ -247,6 +258,12 @@ export function decodeCallHeader(source: Uint8Array, isLocal: boolean): Verdict<
     header.kind = kind
     header.peer = peer
     at += 2 + (source[at + 1] as number)
+  }
+  if ((flags & flagTrace) !== 0) {
+    const text = readText(source, at, fields.traceparent)
+    if (text === undefined || parseTraceparent(text) !== text) return malformed('traceparent cut short or invalid')
+    header.traceparent = text
+    at += 1 + text.length
   }
   return at === source.byteLength ? accept(header) : malformed('trailing bytes')
 }

@@ -3,10 +3,10 @@ import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
 import type { Hello } from '../hello/hello.js'
 import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'
-import { backoffMs, CallError, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
+import { backoffMs, CallError, canRun, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
-export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method' | 'hops' | 'trail'> {
+export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method' | 'hops' | 'trail' | 'traceparent'> {
   readonly args: Uint8Array
   /** Whether the method is a query, command or flow. Omit it if unknown. */
   readonly kind?: CallKind
@@ -20,11 +20,11 @@ export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method
 type Address = Pick<CallHeader, 'className' | 'version'>
 
 export interface CallerInit {
-  /** Returns a channel to the peer and opens one if necessary. @throws CallError */
+  /** Returns a channel to the peer and opens one if necessary. Only a peer's channel to itself has no hello. @throws CallError */
   readonly reach: (
     peer: string,
     options: { readonly signal?: AbortSignal | undefined; readonly withinMs: number }
-  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Hello }>
+  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Pick<Hello, 'instar'> }>
   /** Returns the peer's chain id for this version, if known. The chain id identifies the version's history (§6). */
   readonly chainIdAt: (peer: string, version: number) => string | undefined
   /** Uses `send` to open a session at a peer, and returns the session's name. Sessions deduplicate retried commands (§12). */
@@ -76,7 +76,8 @@ export class Caller {
     request?: RequestId
   ): Promise<Uint8Array> {
     const { method, signal, hops = 0, trail = '' } = call
-    const { channel } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
+    const { channel, hello } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
+    const isTraced = call.traceparent !== undefined && (hello === undefined || canRun('>=0.5.0', hello.instar))
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {
       version,
@@ -89,7 +90,8 @@ export class Caller {
       isRepeat: request?.isRepeat,
       remainingMs: Math.ceil(remainingMs),
       hops,
-      trail
+      trail,
+      traceparent: isTraced ? call.traceparent : undefined
     }
     return channel.request(header, call.args, call)
   }

@@ -24,7 +24,7 @@ export interface WatchedCall {
 const pauses = { retryMinMs: 50, retryMaxMs: 2_000 }
 
 /** Whether a peer's release has subscriptions. An unknown release counts as new enough. */
-export function offersSubscriptions(hello: Hello | undefined): boolean {
+export function offersSubscriptions(hello: Pick<Hello, 'instar'> | undefined): boolean {
   return hello === undefined || !isLaterRelease('0.5.0', hello.instar)
 }
 
