@@ -104,6 +104,7 @@ export function factsOf(exported: unknown): ModuleFacts {
       state,
       ...program,
       ...relationsOf(definition),
+      ...listCapabilities(definition),
       compatible: false
     }
   }
@@ -129,7 +130,7 @@ export function factsOf(exported: unknown): ModuleFacts {
     }),
     transform: transformOf(upgrade),
     ...reverseOf(upgrade),
-    ...(usesDerivation(upgrade) && { uses: ['derivation'] }),
+    ...listCapabilities(to, upgrade),
     ...healthOf(upgrade),
     ...inspectDrops(upgrade),
     ...defined({ refusable: upgrade.derivation?.refusable }),
@@ -137,6 +138,16 @@ export function factsOf(exported: unknown): ModuleFacts {
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
   }
+}
+
+/** Lists the capabilities that the options of a class and its upgrade need. */
+function listCapabilities(
+  code: Partial<ClassDefinition>,
+  upgrade: Partial<UpgradeDefinition> = {}
+): Pick<ModuleFacts, 'uses'> {
+  const uses: Capability[] = usesDerivation(upgrade) ? ['derivation'] : []
+  if ([code, upgrade, ...(code.simulations ?? [])].some(each => 'headers' in each)) uses.push('headers')
+  return uses.length === 0 ? {} : { uses }
 }
 
 function usesDerivation({ derivation, entries, reverse }: Partial<UpgradeDefinition>): boolean {

@@ -1,13 +1,14 @@
 import type { AtomicOf, Contract, StubOf } from '@instar/simulator-runtime'
+import type { TestBrowser } from '@instar/simulator-runtime/testing'
 import type { SpecifiedArguments, SpecifiedAssumptions } from './specification.js'
 
 /** Describes how clients call one contract. */
 export interface CallsInit<C extends Contract> {
   /**
    * Makes the first calls of each history, such as a login. The random calls of all versions then use the values of these calls, such as a
-   * token. The function must make the same calls each time.
+   * token. They also send the browser's cookies and other headers. The function must make the same calls each time.
    */
-  readonly opening?: (service: StubOf<AtomicOf<C>>) => Promise<unknown>
+  readonly opening?: (service: StubOf<AtomicOf<C>>, browser: TestBrowser) => Promise<unknown>
   /** Functions that generate arguments. They also apply to later versions, until the arguments of their method change. */
   readonly arguments?: SpecifiedArguments<C, C>
   /** Excludes valid calls that no real caller makes. A filter also applies to later versions, until the arguments of its method change. */

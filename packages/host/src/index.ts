@@ -1,5 +1,5 @@
 export { ClassDriver } from './class-driver.js'
-export { fromEnvelope, toEnvelope } from './protocol/envelope.js'
+export { answerInEnvelope, fromEnvelope, fromRequestEnvelope, toEnvelope } from './protocol/envelope.js'
 export { breakpointMsMax } from './protocol/host-protocol.js'
 export { offersQuery } from './rehearsal/replay-queries.js'
 export { defaultHoldLimits, type HoldLimits } from './supervisor/call-queue.js'

@@ -20,6 +20,7 @@ import { Configs } from './code/configs.js'
 import { limitsOf } from './default-limits.js'
 import type {
   CallRequest,
+  EncodedAnswer,
   FacadeDescription,
   HostRuntimeInit,
   HostRuntimeLimits,
@@ -153,7 +154,7 @@ export class HostRuntime {
   }
 
   /** Runs a call and returns the encoded result. @throws CallError */
-  call(request: CallRequest): Promise<Uint8Array> {
+  call(request: CallRequest): Promise<EncodedAnswer> {
     const serving = this.#accepting()
     if (serving === undefined) return Promise.reject(upgrading('this host does not accept calls now'))
     if (request.watchId === undefined) return this.#calls.run(serving, request)

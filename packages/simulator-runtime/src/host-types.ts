@@ -142,6 +142,8 @@ export interface OutgoingCall {
   readonly hops: number
   /** The methods that led to the call, for error messages: `Class.method at …peer → Class.method`. */
   readonly trail: string
+  /** The W3C trace context of the request that makes the call. */
+  readonly traceparent?: string | undefined
   readonly signal: AbortSignal
 }
 
@@ -186,6 +188,8 @@ export interface CallRequest {
   /** `hops` and `trail` are present only if another object makes the call. See `OutgoingCall`. */
   readonly hops?: number
   readonly trail?: string
+  /** A valid W3C trace context, from an HTTP caller or another object. */
+  readonly traceparent?: string | undefined
   readonly caller: string
   readonly http?: HttpExchange | undefined
   /** Present for a step of a flow, which sees the same members as the flow. */
@@ -209,6 +213,7 @@ export interface FacadeDescription {
   /** The client over fetch names its contract by this value of `fingerprintContract`. */
   readonly fingerprint?: string
   readonly hasReadEntry?: true
+  readonly usesHeaders?: true
 }
 
 interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {
@@ -258,10 +263,25 @@ export interface StalledCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly waiting: number
 }
 
-/** Passes HTTP headers and status between the caller and the program, for a call that arrived over HTTP. */
+/** The encoded result of a call. It has a `head` if the caller uses HTTP, and the class has set headers. */
+export interface EncodedAnswer extends Uint8Array {
+  readonly head?: ResponseHead | undefined
+}
+
+/** The headers that a class has set, with names in lower case. Only a redirect has a status. */
+export interface ResponseHead {
+  readonly status: number | undefined
+  readonly headers: ReadonlyArray<readonly [name: string, value: string]>
+}
+
+/** Passes HTTP headers and status between the caller and the service, for a call that arrived over HTTP. */
 export interface HttpExchange {
-  /** The caller's headers, to be sent with each request to the program. Headers about the connection and the body are already removed. */
+  /** The caller's headers, for `ctx.header` and for requests to a program. Headers about the connection and the body are already removed. */
   readonly headers: Readonly<Record<string, string>>
+  /** Whether a page of another origin has sent the request, without a token or the operator's permission. */
+  readonly isForeign?: boolean | undefined
+  /** Reports that the class has read a header, so that the response depends on it. */
+  onRead?(name: string): void
   /** Reports a successful answer of the program, so that its status and headers (such as cookies) can reach the caller. */
   answered(verb: string, status: number, headers: HttpFailed['headers']): void
 }

@@ -1,6 +1,7 @@
 export type {
   BuildProgress,
   CallRequest,
+  EncodedAnswer,
   EndedCall,
   FacadeDescription,
   HostRuntimeInit,

@@ -1,6 +1,6 @@
 import { InstarError, messageOf } from '@instar/core'
 import type { SimulationFailed } from '@instar/simulator-runtime/internal'
-import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
+import { createTestObject, TestBrowser, type TestObject } from '@instar/simulator-runtime/testing'
 import { flawed } from '../flaw.js'
 import {
   answerOf,
@@ -129,7 +129,9 @@ export class CheckedObject {
   async ask({ version, method, args }: Call, id?: CommandId): Promise<Answer> {
     this.#calls++
     this.#asking++
-    const answer = await answerOf(this.object.call(version, method, args, id ?? { caller: this.moment.caller }))
+    const { caller, headers } = this.moment
+    const browser = headers && new TestBrowser(headers)
+    const answer = await answerOf(this.object.call(version, method, args, { caller, browser, ...id }))
     this.#asking--
     if (!isError(answer) || answer.code !== 'OutOfContract') return answer
     return { ...answer, message: this.recorder.blame(answer.message) ?? answer.message }

@@ -149,7 +149,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
       const moment = {
         now: clock.next(),
         seed: random(),
-        caller: choices.hasManyCallers ? pick(callers, random) : callers[0]
+        caller: choices.hasManyCallers ? pick(callers, random) : callers[0],
+        headers: opened.headers
       }
       const allowed = steps.length < openShare * length ? openPools : pools
       steps.push({ ...callsOfStep(allowed, life, versions, choices), moment })
@@ -160,7 +161,7 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   while (size !== 'ordinary' && life.current < newest) advance()
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
   if (life.allows({ event: 'rollBack' })) take({ event: 'rollBack' })
-  const first = { now: clock.firstMs, seed: 0, caller: callers[0] }
+  const first = { now: clock.firstMs, seed: 0, caller: callers[0], headers: opened.headers }
   const probes = probesOf(pools, choices)
   const { withOpeningValues } = opened
   return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes, withOpeningValues }

@@ -8,6 +8,7 @@
 
 import { messageOf } from '@instar/core'
 import { createStub, seededRandom } from '@instar/simulator-runtime/internal'
+import { TestBrowser } from '@instar/simulator-runtime/testing'
 import pLimit from 'p-limit'
 import { partAt, partsOf, withPart, type Accepts, type Arguments, type Part } from '../arguments/parts.js'
 import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
@@ -22,13 +23,13 @@ import { callers, type CallStep, type History } from './steps.js'
 export class OpeningFailed extends TypeError {}
 
 /** The opening calls of one history. */
-export interface Opened extends Pick<History, 'withOpeningValues'> {
+export interface Opened extends Pick<History, 'withOpeningValues'>, Pick<RequestMoment, 'headers'> {
   readonly steps: readonly CallStep[]
-  /** The commands that make the first value in their arguments useless, such as a logout. */
+  /** The commands that make a cookie or the first value in their arguments useless, such as a logout. */
   readonly closingMethods: ReadonlySet<string>
 }
 
-interface OpeningRun {
+interface OpeningRun extends Pick<RequestMoment, 'headers'> {
   readonly steps: readonly CallStep[]
   /** The strings and numbers in the arguments and results. An index has the same meaning in each run. */
   readonly values: ReadonlyArray<{ readonly value: unknown; readonly isResult: boolean }>
@@ -68,7 +69,7 @@ export class Opening {
   /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningFailed */
   async open(nowMs: number, random: Random): Promise<Opened> {
     const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
-    const { steps, values } = await this.#run(nowMs, random)
+    const { steps, values, headers } = await this.#run(nowMs, random)
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
     function withOpeningValues(call: Call, accepts: Accepts, random: Random): Call {
@@ -84,7 +85,7 @@ export class Opening {
       return { ...call, args }
     }
 
-    return { steps, closingMethods, withOpeningValues }
+    return { steps, headers, closingMethods, withOpeningValues }
   }
 
   async #run(now: number, random: Random): Promise<OpeningRun> {
@@ -96,12 +97,16 @@ export class Opening {
     const collect = (whole: unknown, isResult: boolean): void => {
       for (const { value } of partsOf([whole])) if (isScalar(value)) values.push({ value, isResult })
     }
+    const browser = new TestBrowser()
     const inTurn = pLimit(1)
     const service = createStub(contract, (method, args) =>
       inTurn(async () => {
         if (contract.methods[method]?.kind === 'flow') throw new Error(`${method} is a flow, which needs a network`)
-        const step = { call: { version, method, args }, moment: { now, seed: random(), caller: callers[0] } }
-        const answer = await object.call(method, args, step.moment)
+        const step = {
+          call: { version, method, args },
+          moment: { now, seed: random(), caller: callers[0], ...copyHeaders(browser) }
+        }
+        const answer = await object.call(method, args, step.moment, browser)
         if (isError(answer)) throw new Error(callWords(step.call, answer))
         steps.push({ ...structuredClone(step), isOpening: true })
         collect(args, false)
@@ -110,27 +115,46 @@ export class Opening {
       })
     )
     try {
-      await this.#lineage.calls.get(version)?.opening?.(service)
+      await this.#lineage.calls.get(version)?.opening?.(service, browser)
     } catch (error) {
       throw new OpeningFailed(
         `The opening calls of ${contract.name} failed: ${messageOf(error)}. Correct opening in defineCalls.`
       )
     }
-    return { steps, values, object }
+    return { steps, values, object, ...copyHeaders(browser) }
   }
 
   async #findUsage(): Promise<Usage> {
     // This run has a fixed seed, so that the result does not depend on which history a worker gets first.
-    const moment = { now: createOrdinaryClock().firstMs, seed: 0, caller: callers[0] }
-    const run = await this.#run(moment.now, seededRandom(0))
+    const now = createOrdinaryClock().firstMs
+    const run = await this.#run(now, seededRandom(0))
+    const moment = { now, seed: 0, caller: callers[0], headers: run.headers }
     const usage = { slots: new Map<string, readonly Slot[]>(), closingMethods: new Set<string>() }
     for (const pool of methodsOf([this.#pool])) {
       const { slots, isClosing } = await findSlots(pool, run, moment)
       usage.slots.set(pool.method, slots)
-      if (isClosing) usage.closingMethods.add(pool.method)
+      if (isClosing || (await changesCookies(pool, run, moment))) usage.closingMethods.add(pool.method)
     }
     return usage
   }
+}
+
+function copyHeaders({ headers }: TestBrowser): Pick<RequestMoment, 'headers'> {
+  return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
+}
+
+/** Whether a method replaces or deletes a cookie of the opening. */
+async function changesCookies(
+  { method, calls }: MethodPool,
+  { object, headers }: OpeningRun,
+  moment: RequestMoment
+): Promise<boolean> {
+  const cookies = headers?.['cookie']?.split('; ')
+  if (cookies === undefined) return false
+  const browser = new TestBrowser(headers)
+  await object.copy().call(method, calls[0]?.args ?? [], moment, browser)
+  const left = browser.headers.get('cookie')?.split('; ') ?? []
+  return cookies.some(each => !left.includes(each))
 }
 
 async function findSlots(

@@ -15,8 +15,12 @@ import {
   toTestSeed,
   validate,
   Configs,
+  assertUsesHeaders,
+  StagedHeaders,
+  toHeaderName,
   createStub
 } from '@instar/simulator-runtime/internal'
+import type { TestBrowser } from '@instar/simulator-runtime/testing'
 import type { CheckedClass } from '../versions.js'
 import { MemoryState } from './memory-state.js'
 
@@ -50,6 +54,8 @@ export interface RequestMoment {
   readonly now: number
   readonly seed: number
   readonly caller: string
+  /** The HTTP headers that the opening calls have left, such as a cookie. The names are in lower case. */
+  readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
 export type Answer = { readonly value: unknown } | { readonly code: string; readonly message: string }
@@ -78,7 +84,13 @@ export class ReferenceObject {
 
   constructor(definition: CheckedClass, version: number, state: MemoryState) {
     this.#definition = definition
-    this.#facade = { className: definition.contract.name, version, revision: version, role: 'object' } as FacadeCode
+    this.#facade = {
+      className: definition.contract.name,
+      version,
+      revision: version,
+      role: 'object',
+      usesHeaders: definition.headers
+    } as FacadeCode
     this.#state = state
   }
 
@@ -104,12 +116,12 @@ export class ReferenceObject {
     this.#state = state
   }
 
-  /** Runs a call. If it fails, it changes nothing. A query cannot write. */
-  call(method: string, args: readonly unknown[], moment: RequestMoment): Promise<Answer> {
-    return answerOf(this.#call(method, args, moment))
+  /** Runs a call. If it fails, it changes nothing. A query cannot write. The browser gets the headers of a success. */
+  call(method: string, args: readonly unknown[], moment: RequestMoment, browser?: TestBrowser): Promise<Answer> {
+    return answerOf(this.#call(method, args, moment, browser))
   }
 
-  async #call(name: string, args: readonly unknown[], moment: RequestMoment): Promise<unknown> {
+  async #call(name: string, args: readonly unknown[], moment: RequestMoment, browser?: TestBrowser): Promise<unknown> {
     const method = this.#definition.contract.methods[name]
     if (method === undefined) throw new CallError('UnknownMethod', { message: `there is no method ${name}` })
     const valid = await validate<readonly unknown[]>(
@@ -119,7 +131,10 @@ export class ReferenceObject {
     )
     const run = async (state: StateView): Promise<unknown> => {
       try {
-        const result = await this.#run(name, valid, state, moment)
+        const staged = new StagedHeaders()
+        const result = await this.#run(name, valid, state, moment, staged)
+        const head = staged.toHead()
+        browser?.receive(head, moment.now)
         return await validate(method.output['~standard'], result, flaw =>
           outOfContract(this.#facade, name, `its answer is invalid: ${flaw}`)
         )
@@ -131,7 +146,13 @@ export class ReferenceObject {
     return decodeValue(encodeValue(answer))
   }
 
-  #run(name: string, args: readonly unknown[], state: StateView, moment: RequestMoment): unknown {
+  #run(
+    name: string,
+    args: readonly unknown[],
+    state: StateView,
+    moment: RequestMoment,
+    staged: StagedHeaders
+  ): unknown {
     let created: RandomStream | undefined
     const stream = (): RandomStream => (created ??= new RandomStream(toTestSeed(moment.seed)))
     const { config, exampleConfig } = this.#definition
@@ -153,6 +174,7 @@ export class ReferenceObject {
       randomBytes: size => stream().randomBytes(size),
       randomUUID: () => stream().randomUUID(),
       isShadow: false,
+      ...createHeaderMethods(facade, moment, staged),
       peer: (peer, contract) =>
         createStub(contract, name =>
           ignorable(Promise.reject(peerCallFailed(peerUnreachable(), { facade, peer, contract, name }) as Error))
@@ -169,5 +191,26 @@ export class ReferenceObject {
       (...args: readonly unknown[]) => unknown
     >
     return instance[name]?.(...args)
+  }
+}
+
+function createHeaderMethods(
+  facade: FacadeCode,
+  { headers = {} }: RequestMoment,
+  staged: StagedHeaders
+): Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'> {
+  return {
+    header(name) {
+      assertUsesHeaders(facade, 'ctx.header')
+      return new Map(Object.entries(headers)).get(toHeaderName(name))
+    },
+    setHeader(name, value) {
+      assertUsesHeaders(facade, 'ctx.setHeader')
+      staged.set(name, value)
+    },
+    redirect(url, status) {
+      assertUsesHeaders(facade, 'ctx.redirect')
+      staged.redirect(url, status)
+    }
   }
 }

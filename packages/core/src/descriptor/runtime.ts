@@ -18,6 +18,8 @@ export const capabilities = [
   'assets',
   // The host knows the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
   'derivation',
+  // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses foreign web pages.
+  'headers',
   // The host has `ctx.isShadow`.
   'isShadow',
   // The host has `ctx.randomBytes` and `ctx.randomUUID`.

@@ -2,11 +2,13 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { shownCaller, toCallerName, type CallError, type Token } from '@instar/core'
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
+import { allowedOrigin } from './access.js'
 import { accountOf } from './bound-connections.js'
+import { isCrossOrigin } from './cross-site-request.js'
 import { ownCheckMark } from './headers.js'
 import { isLoopback } from './listen-address.js'
 import type { Quota } from './quota.js'
-import type { RequestHead } from './request-head.js'
+import { withoutToken, type RequestHead } from './request-head.js'
 import type { HttpSettings } from './settings.js'
 
 export interface AdmittedInit {
@@ -64,6 +66,14 @@ export abstract class AdmittedRequest implements Cancellation {
     return this.head.headers['instar-check'] === ownCheckMark
   }
 
+  /** Whether a page of another origin has sent the request, without a token or the operator's permission. */
+  get isForeign(): boolean {
+    const { headers } = this.head
+    return (
+      this.token === undefined && isCrossOrigin(headers) && allowedOrigin(headers, this.init.settings) === undefined
+    )
+  }
+
   abstract readonly aborted: boolean
   abstract addEventListener(type: 'abort', listener: () => void): void
   abstract removeEventListener(type: 'abort', listener: () => void): void
@@ -77,7 +87,8 @@ export abstract class AdmittedRequest implements Cancellation {
     const kept: string[] = []
     for (const name in headers) {
       const value = headers[name]
-      if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for') kept.push(name, value)
+      if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for')
+        kept.push(name, withoutToken(value))
     }
     const before = headers['x-forwarded-for']?.toString()
     const address = this.init.remoteAddress ?? 'unknown'

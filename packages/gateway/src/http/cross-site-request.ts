@@ -15,3 +15,20 @@ export function crossSiteReason({ host = '', origin }: IncomingHttpHeaders): str
     return `the web page ${origin.slice(0, 100)} is not allowed to use it`
   return undefined
 }
+
+/**
+ * Whether a page of another origin has sent a request, by the algorithm of Go's `CrossOriginProtection`. Browsers send `Sec-Fetch-Site`
+ * only over HTTPS and to localhost, so `Origin` decides otherwise. A request with neither header does not come from a page.
+ */
+export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
+  const { origin, 'sec-fetch-site': site } = headers
+  if (site !== undefined) return site !== 'same-origin' && site !== 'none'
+  if (origin === undefined) return false
+  const page = URL.parse(origin)
+  // A proxy may rewrite `Host`. A foreign page cannot forge `X-Forwarded-Host`, because that needs a preflight.
+  const hosts = [headers.host, headers['x-forwarded-host']?.toString().split(',')[0]]
+  return (
+    page === null ||
+    !hosts.some(host => host !== undefined && URL.parse(`${page.protocol}//${host}`)?.host === page.host)
+  )
+}

@@ -23,12 +23,12 @@ const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'co
 
 interface HostResult {
   readonly value: unknown
-  /** The status and headers of the program's response, if the call reached a program. */
+  /** The status and headers that a program or a class has chosen. */
   readonly status: number | undefined
   readonly headers: readonly string[]
 }
 
-/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError */
+/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError, Refusal */
 export async function callHost(
   router: Router,
   exchange: AdmittedRequest,
@@ -42,19 +42,30 @@ export async function callHost(
     signal: header.session === undefined ? exchange : never,
     remainingMs: header.remainingMs
   }
-  return callInEnvelope({ method: header.method, args, verb, headers }, envelope =>
+  const { isForeign } = exchange
+  const result = callInEnvelope({ method: header.method, args, verb, headers, isForeign }, envelope =>
     router(exchange.caller, header, envelope, call)
+  )
+  return isForeign ? result.catch(explainForeign) : result
+}
+
+/** The host refuses a foreign page's command or flow if its class uses headers. */
+function explainForeign(thrown: unknown): never {
+  if (!(thrown instanceof CallError) || thrown.code !== 'NotAdmitted' || thrown.detail.executed !== 'no') throw thrown
+  throw new Refusal(
+    'Forbidden',
+    'The service refuses this request, because a page of another origin has sent it. Send a token, or allow that page with --set http.origins=<origin>.'
   )
 }
 
 /** Wraps a call with its HTTP verb and headers, lets `pass` bring it to a host, and unwraps the result. @throws CallError */
 export async function callInEnvelope(
-  call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[] },
+  call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[]; isForeign?: boolean },
   pass: (envelope: Uint8Array) => Promise<Uint8Array>
 ): Promise<HostResult> {
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
   const send = async (bytes: Uint8Array) => {
-    const answer = await pass(toEnvelope(call.verb, call.headers, bytes))
+    const answer = await pass(toEnvelope(call.verb, call.headers, bytes, call.isForeign))
     const [status, headers, result] = fromEnvelope(answer)
     head = { status, headers }
     return result
@@ -90,6 +101,8 @@ function toTaggedSuccess({ value, headers }: HostResult): Answer {
 
 function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMethod): Answer {
   const passed = without(headers, bodyHeaders)
+  // Only `ctx.redirect` gives a success such a status.
+  if (status !== undefined && status >= 300) return { status, headers: passed, body: new Uint8Array() }
   if (value === undefined) return { status: http?.status ?? status ?? 204, headers: passed, body: new Uint8Array() }
   return {
     status: http?.status ?? (status === undefined || status === 204 ? 200 : status),

@@ -50,3 +50,8 @@ function takeOwnParameters(path: string, target: string): { url: string; own?: M
   }
   return { url: others.length === 0 ? path : `${path}?${others.join('&')}`, own }
 }
+
+/** Removes the token from a header's value that quotes a URL, such as `Referer` or a proxy's `X-Original-URI`. */
+export function withoutToken(value: string): string {
+  return value.includes('instar-token') ? value.replace(/((?:[?&]|%3F|%26)instar-token(?:=|%3D))[\w-]+/gi, '$1') : value
+}

@@ -7,7 +7,8 @@ import {
   messageOf,
   type OldState,
   type StateMeta,
-  isHttpCaller
+  isHttpCaller,
+  parseTraceparent
 } from '@instar/core'
 import { Channel, enableBufferCollection, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { refuseNetwork, traceSources } from '@instar/simulator-runtime/confinement'
@@ -159,6 +160,7 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
     hops,
     trail,
     watchId: header.watchId,
+    traceparent: header.traceparent,
     args: body,
     signal
   }
@@ -168,7 +170,9 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   const served = { caller, revision, method }
   const answer = (): Promise<Uint8Array> =>
     isHttpCaller(caller)
-      ? answerInEnvelope(body, (args, http) => serving.call({ ...request, args, http }))
+      ? answerInEnvelope(body, (args, http) =>
+          serving.call({ ...request, args, http, traceparent: parseTraceparent(http.headers['traceparent']) })
+        )
       : serving.call(request)
   const answered = withoutSecrets(serveCall(served, answer))
   return session === undefined || loaded?.dieAfterCommand === undefined

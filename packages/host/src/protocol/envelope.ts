@@ -1,15 +1,22 @@
+import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { HttpExchange } from '@instar/simulator-runtime/host'
+import type { EncodedAnswer, HttpExchange } from '@instar/simulator-runtime/host'
+import { withCacheHeaders } from './cache-headers.js'
 
 // When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are
-// sent as `[verb, headers, arguments]`, and the result as `[status, headers, result]`. The host recognizes such a call by the caller's
-// name, which only the peer can set.
+// sent as `[verb, headers, arguments, isForeign]`, and the result as `[status, headers, result]`. The host recognizes such a call by the
+// caller's name, which only the peer can set.
 
-type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array]
+type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array, isForeign?: boolean | undefined]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
 
 export function toEnvelope(...request: Request): Uint8Array {
   return encodeValue(request)
+}
+
+/** The reverse of {@link toEnvelope}. */
+export function fromRequestEnvelope(bytes: Uint8Array): Request {
+  return decodeValue(bytes) as Request
 }
 
 export function fromEnvelope(bytes: Uint8Array): Result {
@@ -19,25 +26,41 @@ export function fromEnvelope(bytes: Uint8Array): Result {
 /**
  * Unwraps an HTTP call in the host process, runs it, and wraps the result. The call may send several requests to the program. The result
  * carries the cookies from all responses. The status and other headers come from the last request that used the same HTTP verb as the
- * caller.
+ * caller. A class sets its status and headers itself.
  */
 export async function answerInEnvelope(
   envelope: Uint8Array,
-  call: (args: Uint8Array, http: HttpExchange) => Promise<Uint8Array>
+  call: (args: Uint8Array, http: HttpExchange) => Promise<EncodedAnswer>
 ): Promise<Uint8Array> {
-  const [callerVerb, list, args] = decodeValue(envelope) as Request
+  const [callerVerb, list, args, isForeign] = fromRequestEnvelope(envelope)
   const headers: Record<string, string> = {}
   for (let at = 0; at < list.length; at += 2) headers[list[at] as string] = list[at + 1] as string
-  let last: { status?: number; headers: string[] } = { headers: [] }
+  let last: { status?: number | undefined; headers: string[] } = { headers: [] }
   const cookies: string[] = []
-  const result = await call(args, {
+  const read: string[] = []
+  const http: HttpExchange = {
     headers,
+    isForeign,
+    onRead(name) {
+      if (!read.includes(name)) read.push(name)
+    },
     answered(verb, status, { 'set-cookie': setCookie, ...others }) {
       cookies.push(...toList({ 'set-cookie': setCookie }))
       if (verb === callerVerb) last = { status, headers: toList(others) }
     }
-  })
-  return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
+  }
+  try {
+    const result = await call(args, http)
+    const { head } = result
+    if (head !== undefined || read.length > 0)
+      last = { status: head?.status, headers: withCacheHeaders(head?.headers.flat() ?? [], read) }
+    return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
+  } catch (thrown) {
+    if (read.length === 0 || !(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
+    // Proxies also cache some refusals, such as 404.
+    const refusal = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
+    throw new CallError(thrown.code, { ...thrown.detail, http: refusal })
+  }
 }
 
 function toList(headers: Parameters<HttpExchange['answered']>[2]): string[] {

@@ -87,9 +87,13 @@ export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: 
 function toOutgoingCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): OutgoingCall {
   const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
   // The host process sends the id of the called contract in the field `chainId`.
-  const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
+  const { session, seq, doneBelow, isRepeat = false, chainId: contractId, traceparent } = header
   return {
     ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
-    ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
+    ...defined({
+      contractId,
+      traceparent,
+      request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat }
+    })
   }
 }

@@ -34,6 +34,7 @@ export class CallRunner {
     if (request.method === contractMethod) return encodeValue(servedContract(serving.simulations.chain, request))
     if (request.method === openSessionMethod) return createSession(serving, request)
     const { facade, method } = target(serving.simulations.chain, request)
+    if (request.http?.isForeign === true && method.kind !== 'query') assertUsesNoHeaders(serving)
     try {
       if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
       const answer = await this.#byKind[method.kind].run(serving, facade, method, request)
@@ -100,4 +101,13 @@ export class CallRunner {
     const detail = { class: facade.className, version: facade.revision, method: method.name, err: error }
     this.#log.warn(detail, error.message)
   }
+}
+
+/**
+ * Defends against cross-site request forgery. Each version counts, because a call reaches the others through delegates and shadows. The
+ * host decides this, because a call that waits during a switch can reach other code than the peer has seen.
+ */
+function assertUsesNoHeaders({ simulations: { code } }: Serving): void {
+  if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))
+    throw new CallError('NotAdmitted', { message: 'a foreign web page may only call queries' })
 }

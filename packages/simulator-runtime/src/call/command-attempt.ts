@@ -81,7 +81,7 @@ export class CommandAttempt {
         encode
       )
       this.#assertComplete(facade)
-      return answer ?? (await encode(value))
+      return scope.withHead(answer ?? (await encode(value)))
     } catch (thrown) {
       return this.#toError(thrown, facade ?? this.#init.facade)
     } finally {

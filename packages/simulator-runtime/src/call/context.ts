@@ -12,6 +12,7 @@ import type { Access } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
 import type { DelegateCalls, Facade } from '../code/facade.js'
 import type { ExternalCalls } from './external-calls.js'
+import type { StagedHeaders } from './headers.js'
 import { stubOfPeer } from './peer-calls.js'
 import { RandomStream } from './random-stream.js'
 
@@ -28,6 +29,8 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly isTwinShadow: boolean
   config(facade: Facade): unknown
   timersFor(facade: Facade): StagedTimers
+  header(facade: Facade, name: string): string | undefined
+  headersFor(facade: Facade, member: string): StagedHeaders | undefined
   readonly externalCalls: Pick<ExternalCalls, 'peerStub' | 'sendStub' | 'selfStub'>
 }
 
@@ -70,6 +73,18 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
 
   get isShadow(): boolean {
     return this.#scope.isShadow
+  }
+
+  header(name: string): string | undefined {
+    return this.#scope.header(this.#facade, name)
+  }
+
+  setHeader(name: string, value: string): void {
+    this.#scope.headersFor(this.#facade, 'ctx.setHeader')?.set(name, value, this.#facade.prefix)
+  }
+
+  redirect(url: string, status?: number): void {
+    this.#scope.headersFor(this.#facade, 'ctx.redirect')?.redirect(url, status, this.#facade.prefix)
   }
 
   members(contract: Contract, options?: { readonly group?: string }): readonly Member[] {

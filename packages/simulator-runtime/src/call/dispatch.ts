@@ -138,6 +138,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     implementation: code.implementation.name,
     fingerprint: fingerprintContract(code.contract),
     ...(code.readEntry && { hasReadEntry: true }),
+    ...(code.usesHeaders === true && { usesHeaders: true }),
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,
       kind,

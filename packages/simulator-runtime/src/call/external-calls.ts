@@ -6,6 +6,7 @@ import { StagedSends } from '../outbox/send.js'
 import type { CommandAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { countedOutcome, isCallError, outOfContract, RequestOver } from '../code/failures.js'
+import type { StagedHeaders } from './headers.js'
 import { ignorable, type OpenCalls } from './open-calls.js'
 import {
   assertMayCall,
@@ -29,6 +30,8 @@ export interface ExternalCallsInit extends PeerCallInit {
 
 export interface FlowSteps {
   readonly calls: OpenCalls
+  /** The headers that the flow and its successful steps have set. */
+  readonly headers: StagedHeaders
   /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
   begin(): Promise<void>
   /** Runs a query or command of the same object as a separate request. @throws CallError */

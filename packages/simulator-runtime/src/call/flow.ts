@@ -1,6 +1,6 @@
 import { CallError, isRetryable, isTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
-import type { CallRequest } from '../host-types.js'
+import type { CallRequest, EncodedAnswer } from '../host-types.js'
 import { timerLimits, type Timer } from '../timers/timer.js'
 import { LateCalls, OpenCalls } from './open-calls.js'
 import type { Commands } from './commands.js'
@@ -10,6 +10,7 @@ import { busy, deadlineExceeded, disallowed, upgrading, toCallError } from '../c
 import { deduplicateRequest, type Requests, type Serving, type RequestInit } from './requests.js'
 import type { Queries } from './query.js'
 import type { FlowSteps } from './external-calls.js'
+import { StagedHeaders } from './headers.js'
 import { FlowAccess } from '../state/request-access.js'
 import { Layer } from '../state/layer.js'
 import { encodeAnswer, validAnswer } from '../code/validate.js'
@@ -123,9 +124,13 @@ export class Flows {
     calls: OpenCalls
   ): Omit<FlowSteps, 'begin'> {
     const { commands, queries, onError } = this.#own
-    const { version, caller, hops = 0, trail = '' } = flow
+    const { version, caller, hops = 0, trail = '', traceparent } = flow
+    // A program gets the caller's headers only with a call that a translator passes on.
+    const http = serving.simulations.code.object.isProgram ? undefined : flow.http
+    const headers = new StagedHeaders()
     return {
       calls,
+      headers,
       self: facade => {
         const { chain } = serving.simulations
         const found = chain.facades.get(facade.revision)
@@ -145,12 +150,16 @@ export class Flows {
           caller,
           hops,
           trail,
+          traceparent,
+          http,
           members,
           signal: calls.signal
         }
         const kind = method.kind === 'query' ? queries : commands
         try {
-          return decodeValue(await kind.run(serving, facade, facade.methods.get(method.name) ?? method, step))
+          const answer: EncodedAnswer = await kind.run(serving, facade, facade.methods.get(method.name) ?? method, step)
+          if (answer.head !== undefined) headers.adopt(answer.head)
+          return decodeValue(answer)
         } catch (error) {
           onError(error, facade, method)
           throw error
@@ -228,7 +237,7 @@ class Flow {
     try {
       const valid = args()
       const value = await this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
-      this.#answer(encodeAnswer(facade, method, await validAnswer(facade, method, value)))
+      this.#answer(this.#scope.withHead(encodeAnswer(facade, method, await validAnswer(facade, method, value))))
     } catch (thrown) {
       const error = toCallError(thrown, withoutInterceptor(facade), method.name)
       if (this.#scope.isAborted && !this.#over) {

@@ -152,11 +152,11 @@ export function peerCallFailed(
 
 export type ChainedRequest = Pick<
   CallRequest,
-  'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http' | 'reads'
+  'className' | 'revision' | 'method' | 'hops' | 'trail' | 'traceparent' | 'http' | 'reads'
 >
 
-/** Returns the hop count and the trail of methods to attach to an outgoing call. The hop count stops call loops between peers. */
-function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail'> {
-  const { method, hops = 0, trail = '' } = request
-  return { hops: hops + 1, trail: extendTrail(trail, `${request.className ?? className}.${method}`) }
+/** Returns the hop count, the trail of methods and the trace context for an outgoing call. The hop count stops call loops between peers. */
+function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail' | 'traceparent'> {
+  const { method, hops = 0, trail = '', traceparent } = request
+  return { hops: hops + 1, trail: extendTrail(trail, `${request.className ?? className}.${method}`), traceparent }
 }

@@ -22,6 +22,7 @@ const deadlineMarginMs = 250
 
 interface CallOptions {
   readonly http: HttpExchange | undefined
+  readonly traceparent?: string | undefined
   readonly signal: AbortSignal
 }
 
@@ -42,11 +43,11 @@ export class ProgramClient {
   }
 
   /** Returns the parsed answer. @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks */
-  async call(route: HttpRoute, argument: unknown, { http, signal }: CallOptions): Promise<unknown> {
+  async call(route: HttpRoute, argument: unknown, { http, traceparent, signal }: CallOptions): Promise<unknown> {
     if (this.#target === undefined) throw notStarted()
     const { verb, url, body } = toHttpRequest(route, argument)
     const headers = {
-      ...http?.headers,
+      ...(http?.headers ?? defined({ traceparent })),
       accept: 'application/json',
       'accept-encoding': 'identity',
       ...defined({ 'content-type': body === undefined ? undefined : 'application/json' })
@@ -75,13 +76,13 @@ export class ProgramClient {
     path: string,
     grpc: GrpcDefinition,
     request: unknown,
-    { http, signal, remainingMs }: CallOptions & { readonly remainingMs: number }
+    { http, traceparent, signal, remainingMs }: CallOptions & { readonly remainingMs: number }
   ): Promise<unknown> {
     if (this.#target === undefined) throw notStarted()
     if (isGrpcStream({ grpc })) throw new Disallowed('only a gRPC client can open a stream')
     if (this.#session === undefined || this.#session.closed || this.#session.destroyed)
       this.#session = startGrpcSession(connect({ host: '127.0.0.1', port: this.#target.port, noDelay: true }))
-    const { host = 'localhost', ...metadata } = http?.headers ?? {}
+    const { host = 'localhost', ...metadata }: IncomingHttpHeaders = http?.headers ?? defined({ traceparent })
     const own = { ':path': path, ':authority': host, 'grpc-timeout': toGrpcTimeout(remainingMs + deadlineMarginMs) }
     const called = callUnary(this.#session, { ...metadataOf(metadata), ...own }, grpc.request.encode(request), signal)
     const { status, headers, trailers, message } = await called.catch((error: unknown) => {

@@ -133,8 +133,8 @@ export class Query {
         await this.#withoutFailed(facade, failures)
         return
       }
+      this.#settle.resolve(this.#scope.withHead(bytes))
       this.#end()
-      this.#settle.resolve(bytes)
     } catch (error) {
       if (this.#scope.failures.length > 0) {
         await this.#withoutFailed(facade, failures)

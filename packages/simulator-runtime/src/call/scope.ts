@@ -15,6 +15,8 @@ import { validAnswer, validate } from '../code/validate.js'
 import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
 import { disallowed, isContractual, outOfContract, RequestOver } from '../code/failures.js'
 import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
+import { assertUsesHeaders, StagedHeaders, toHeaderName } from './headers.js'
+import type { EncodedAnswer } from '../host-types.js'
 import type { RandomStream } from './random-stream.js'
 import { runShadows, isolated, type ShadowRun } from './shadows.js'
 import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
@@ -64,12 +66,14 @@ export class Scope implements RequestScope {
   #randomStream: RandomStream | undefined
   #externalCalls: ExternalCalls | undefined
   #timers: StagedTimers | undefined
+  #headers: StagedHeaders | undefined
   #touchedFiles = false
   #over: string | undefined
 
   constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
     this.access = role.access
     this.#role = role
+    this.#headers = role.steps?.headers
     this.#init = init
   }
 
@@ -142,6 +146,36 @@ export class Scope implements RequestScope {
     return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now, this.caller))
   }
 
+  /** Returns a header of the request. This is the only way in which the author's code reads one. */
+  header(facade: Facade, givenName: string): string | undefined {
+    this.#assertMayUseHeaders(facade, 'ctx.header')
+    const name = toHeaderName(givenName)
+    const { request } = this.#init
+    const { http } = request
+    http?.onRead?.(name)
+    if (name === 'traceparent') return request.traceparent
+    return http !== undefined && Object.hasOwn(http.headers, name) ? http.headers[name] : undefined
+  }
+
+  /** Returns the headers of the response. A shadow and its queries get none, because the original command has set them. */
+  headersFor(facade: Facade, member: string): StagedHeaders | undefined {
+    this.#assertMayUseHeaders(facade, member)
+    const { kind } = this.#role
+    return kind === 'shadow' || kind === 'view' ? undefined : (this.#headers ??= new StagedHeaders())
+  }
+
+  /** Adds the headers that the request has set to its answer. @throws RangeError if they are too large */
+  withHead(answer: Uint8Array): EncodedAnswer {
+    const head = this.#headers?.toHead()
+    return head === undefined || this.#init.request.http === undefined ? answer : Object.assign(answer, { head })
+  }
+
+  #assertMayUseHeaders(facade: Facade, member: string): void {
+    this.#assertNotOver()
+    // A twin's shadow on the object's state is code of the upgrade.
+    assertUsesHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
+  }
+
   /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
   isOutboxFull(error: unknown): boolean {
     return this.#externalCalls?.isOutboxFull(error) ?? false
@@ -158,7 +192,7 @@ export class Scope implements RequestScope {
 
   callProgram(route: HttpRoute, argument: unknown, grpc?: GrpcDefinition): Promise<unknown> {
     const { program, request, remainingMs } = this.#init
-    const options = { http: request.http, signal: this.signal }
+    const options = { http: request.http, traceparent: request.traceparent, signal: this.signal }
     return grpc === undefined
       ? program.call(route, argument, options)
       : program.callGrpc(route.path, grpc, argument, { ...options, remainingMs: remainingMs() })
@@ -348,15 +382,18 @@ export class Scope implements RequestScope {
     const { promise, resolve } = Promise.withResolvers<undefined>()
     this.#busy[delegate.id] = promise
     let mark: number | undefined
+    let headersMark: number | undefined
     try {
       if (previous !== undefined) await previous
       const args = valid instanceof Promise ? await valid : valid
       mark = access.mark()
+      headersMark = this.#headers?.mark() ?? 0
       return await this.execute(delegate, method, args, maker)
     } catch (error) {
       // Undo the failed command's writes, but keep those that the calling simulation object made in the meantime.
       const kept = maker?.ownAndOuterPrefixes ?? []
       if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(stagePrefixOf)])
+      if (headersMark !== undefined) this.#headers?.rollBack(headersMark, kept)
       throw error
     } finally {
       access.end()

@@ -70,6 +70,7 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
   }
   const { revision, version, contractId, isExtension } = plan.object
   const place = {
+    usesHeaders: code.headers,
     isExtension,
     revision,
     version,
@@ -137,7 +138,16 @@ export function simulationCode(
   const calls = declaredCalls(upgrade.calls, planned)
     .set(delegateContract, { contractId: delegate.contractId, revision: delegate.revision })
     .set(serves, { contractId, revision })
-  const place = { revision, version: revision, contractId, calls, role, model, interceptorRevision: undefined }
+  const place = {
+    revision,
+    version: revision,
+    contractId,
+    calls,
+    role,
+    model,
+    usesHeaders: upgrade.headers,
+    interceptorRevision: undefined
+  }
   const config = code.config ?? upgrade.to.config
   const facade = { ...facadeCode(serves, code, place), config, isExtension, className: className ?? serves.name }
   if (model === 'direct') return facade

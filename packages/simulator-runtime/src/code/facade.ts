@@ -39,6 +39,8 @@ export interface FacadeCode {
   readonly readEntry: ReadEntry | undefined
   /** Whether the methods send their routes to a program, whose changes the host cannot undo. */
   readonly isProgram: boolean
+  /** Whether the code may read and set HTTP headers. */
+  readonly usesHeaders?: boolean | undefined
   /** The validator whose result this code gets as `ctx.config`. */
   readonly config: ClassDefinition['config']
   /** The method that runs after the members of these classes have changed. Only the object can have it. */

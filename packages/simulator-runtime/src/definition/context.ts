@@ -37,6 +37,22 @@ export interface ObjectContext<Config = unknown> {
    */
   readonly isShadow: boolean
   /**
+   * Returns a header of the HTTP request, whatever the case of `name`. All versions and all steps of a flow read the same values. Callers
+   * that do not use HTTP have no header but `traceparent`. The class must declare `headers: true`.
+   */
+  header(name: string): string | undefined
+  /**
+   * Sets a header of the HTTP response, if the call succeeds. Each `Set-Cookie` adds a cookie, and any other name replaces its earlier value.
+   * It does nothing in a shadow or a watched query. The class must declare `headers: true`.
+   */
+  setHeader(name: string, value: string): void
+  /**
+   * Sends an HTTP caller to this URL, by the rules of {@link setHeader}. The method goes on, and subscribers and other callers get its result.
+   *
+   * @param status default: 303, after which a browser loads the URL with GET
+   */
+  redirect(url: string, status?: 301 | 302 | 303 | 307 | 308): void
+  /**
    * Returns the members that run the contract's class, at any version, sorted by id. The list includes this peer if it is one of them, and
    * members that are down. It stays the same during a request: in all versions, and in all steps of a flow.
    *

@@ -41,6 +41,8 @@ export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, C
   readonly assets?: string
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
+  /** Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from foreign web pages. */
+  readonly headers?: boolean
 }
 
 /**
@@ -55,6 +57,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly implementation: new (ctx: ObjectContext) => object
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
+  /** See {@link ClassOptions.headers}. */
+  readonly headers?: true
   /** See {@link MemberOptions}. */
   readonly onMembersChanged?: string
   /** Present if the state lies in files, as a program's does. Only the build and peers of Instar 0.2.0 read it. */
@@ -81,6 +85,7 @@ export function defineClass<C extends Contract, Config = unknown>(
     format: 1,
     ...(options.assets !== undefined && { assets: { folder: options.assets, callSite: new Error('assets') } }),
     contract,
+    ...(options.headers === true && { headers: true }),
     implementation: implementation as ClassDefinition['implementation'],
     ...defined({ config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry })
   }

@@ -48,7 +48,7 @@ export interface VerifiedStates {
 }
 
 interface UpgradeEnds<From extends Contract, To extends Contract> {
-  /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration or `calls`. */
+  /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration, `calls` or `headers`. */
   readonly from: From | ClassDefinition<From>
   readonly to: ClassDefinition<To>
   /** Further contracts that the simulation objects call. They may always call `from`, `to`, and the `calls` of the new class or a twin's old class. */
@@ -148,6 +148,8 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly past?: SimulationDefinition
   /** All contracts that the simulation objects call, besides the two of the upgrade. */
   readonly calls?: readonly DeclaredCall[]
+  /** Present if the simulation objects may use headers, because one of the two classes does. */
+  readonly headers?: true
   /** Converts the whole state at once. At most one of `transform`, `entries` and `map` is present. */
   readonly transform?: Transform
   readonly entries?: EntriesTransform
@@ -186,7 +188,8 @@ export function defineUpgrade<
   const drops = init.drops === undefined ? {} : { drops: init.drops }
   const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
-  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...drops } as const
+  const headers = defined({ headers: to.headers ?? ('instar' in init.from ? init.from.headers : undefined) })
+  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...drops, ...headers } as const
   if (twin !== undefined) {
     return {
       ...ends,

@@ -296,11 +296,11 @@ export class Delivery {
   }
 
   #outgoing(
-    { peer, className, version, contractId, hops, trail }: Send,
+    { peer, className, version, contractId, hops, trail, traceparent }: Send,
     call: Pick<OutgoingCall, 'method' | 'args' | 'kind' | 'request'>
   ): Promise<Uint8Array> {
     const { outgoing, limits, signal } = this.#init
-    const to = { peer, className, version, ...defined({ contractId }) }
+    const to = { peer, className, version, ...defined({ contractId, traceparent }) }
     return outgoing({ ...to, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
   }
 

@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto'
+import { parseTraceparent } from '@instar/core'
 import { encodeValue, decodeFields } from '../codec/codec.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
 import { type OutgoingCall } from '../host-types.js'
 
 /** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
-export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method' | 'args' | 'trail'> {
+export interface Send extends Pick<OutgoingCall, 'peer' | 'className' | 'method' | 'args' | 'trail' | 'traceparent'> {
   /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
   /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
@@ -71,6 +72,8 @@ export function withoutSent(queued: readonly Send[], sent: readonly string[] = [
 export function encodeSend(send: StoredSend): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
+  // Instar 0.4.0 ignores further fields.
+  if (send.traceparent !== undefined) return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent]))
   return Buffer.from(encodeValue(send.mayHaveRun === true ? [...record, true] : record))
 }
 
@@ -86,7 +89,8 @@ export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
     (sent === undefined || (Array.isArray(sent) && sent.every(each => typeof each === 'string')))
   if (!isWhole) return undefined
   const send = { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend
-  return mayHaveRun === true ? { ...send, mayHaveRun } : send
+  const traceparent = parseTraceparent(record[14])
+  return { ...send, ...(mayHaveRun === true && { mayHaveRun }), ...(traceparent !== undefined && { traceparent }) }
 }
 
 const mark = Buffer.alloc(0)

@@ -1,10 +1,11 @@
 import { CallError, defined, isCallErrorCode, type CallErrorDetail, InFlightMap, invariant } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { encodeValue, decodeFields } from '../codec/codec.js'
+import type { EncodedAnswer, ResponseHead } from '../host-types.js'
 import { Layer, type ByteKey, toBytes } from '../state/layer.js'
 import { storedEntries, partsOf } from '../state/merged-entries.js'
 
-export type Outcome = Uint8Array | CallError
+export type Outcome = EncodedAnswer | CallError
 
 export interface RecordHead {
   /** When this record was written, the caller had received the answers to all requests below this sequence number. */
@@ -16,7 +17,7 @@ export interface RecordHead {
 /** The status that a session record stores for a request: that it has begun, or its outcome. */
 export type Content =
   | readonly [kind: 'opened' | 'begun' | 'undone']
-  | readonly [kind: 'answer', answer: Uint8Array]
+  | readonly [kind: 'answer', answer: Uint8Array, head?: ResponseHead]
   /** The answer was too large to keep. Records of 0.2.0 have its hash in the second field, which no release reads. */
   | readonly [kind: 'digest', unused: string, bytes: number]
   | readonly [kind: 'error', code: string, detail: Record<string, unknown>]
@@ -47,7 +48,8 @@ export function encodeRecord({ doneBelow, use, version, method, content }: Sessi
 /** @param answerBytesMax if the answer is longer, only its length is stored */
 export function contentOf(outcome: Outcome, answerBytesMax: number): Content {
   if (outcome instanceof CallError) return ['error', outcome.code, plainDetail(outcome.detail)]
-  return outcome.byteLength <= answerBytesMax ? ['answer', outcome] : ['digest', '', outcome.byteLength]
+  if (outcome.byteLength > answerBytesMax) return ['digest', '', outcome.byteLength]
+  return outcome.head === undefined ? ['answer', outcome] : ['answer', outcome, outcome.head]
 }
 
 /**
@@ -60,7 +62,8 @@ export function outcomeIn(record: Buffer | undefined, method: string): Outcome {
   if (ranMethod !== method) {
     return new CallError('InvalidInput', { message: `this number was used for ${String(ranMethod)} before` })
   }
-  if (kind === 'answer' && first instanceof Uint8Array) return first
+  if (kind === 'answer' && first instanceof Uint8Array)
+    return second === undefined ? first : Object.assign(first, { head: second as ResponseHead })
   if (kind === 'error' && typeof first === 'string' && isCallErrorCode(first)) {
     return new CallError(first, { ...(second as CallErrorDetail), isStored: true })
   }

@@ -8,3 +8,4 @@ export {
 export { createTestNetwork, type NodeCall, type TestNetwork, type TestNetworkInit } from './test-network.js'
 export type { TestNodeInit } from './test-node.js'
 export type { DeadLetter, DeadLetterCause } from '../outbox/dead-letter.js'
+export { TestBrowser } from './test-browser.js'

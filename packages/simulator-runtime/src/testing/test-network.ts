@@ -13,6 +13,7 @@ import { committedMethod, decodeValue, openSessionMethod } from '../codec/index.
 import type { Contract, MethodKind, StubOf } from '../contract/contract.js'
 import type { OutgoingCall } from '../host-types.js'
 import type { DeadLetter } from '../outbox/dead-letter.js'
+import type { TestBrowser } from './test-browser.js'
 import { TestNode, type TestNodeInit } from './test-node.js'
 import type { TestObject } from './test-object.js'
 import { VirtualClock } from './virtual-clock.js'
@@ -112,8 +113,10 @@ export class TestNetwork {
   }
 
   /** Returns the methods of one version at one node. Each call runs the network until its answer. */
-  at<C extends Contract>(name: string, version: number, contract: C): StubOf<C> {
-    return createStub(contract, (method, args) => this.until(this.begin(name, version, method, args)))
+  at<C extends Contract>(name: string, version: number, contract: C, browser?: TestBrowser): StubOf<C> {
+    return createStub(contract, (method, args) =>
+      this.until(this.begin(name, version, method, args, undefined, browser))
+    )
   }
 
   /** Begins a client's call, and lets no time pass. The call has 30 seconds, and is not retried. @throws CallError */
@@ -122,13 +125,16 @@ export class TestNetwork {
     version: number,
     method: string,
     args: readonly unknown[],
-    caller = 'test'
+    caller = 'test',
+    browser?: TestBrowser
   ): Promise<unknown> {
     const node = this.#node(name)
     if (!node.isUp) throw unreachable(`${name} is down`)
-    return node.object.call(version, method, args, { caller, remainingMs: clientCallMs }).catch((error: unknown) => {
-      throw node.isUp ? error : unreachable(`${name} has crashed`, 'unknown')
-    })
+    return node.object
+      .call(version, method, args, { caller, browser, remainingMs: clientCallMs })
+      .catch((error: unknown) => {
+        throw node.isUp ? error : unreachable(`${name} has crashed`, 'unknown')
+      })
   }
 
   /** Lets virtual time pass. Messages arrive, and due timers run. */

@@ -24,6 +24,7 @@ import type { CopiedState, SampleLimits } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
+import type { TestBrowser } from './test-browser.js'
 import { afterUpgrade, TestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
 import { createStub } from '../call/peer-calls.js'
 import { toTestSeed } from '../call/random-stream.js'
@@ -91,6 +92,8 @@ export interface TestCall {
   readonly remainingMs?: number
   readonly caller?: string
   readonly signal?: AbortSignal
+  /** Sends its headers with the call, and gets those of the response. */
+  readonly browser?: TestBrowser | undefined
 }
 
 /** A member in {@link TestObject.setMembers}. By default, it is reachable and has no labels and no groups. */
@@ -156,9 +159,9 @@ export class TestObject {
     return this.#host
   }
 
-  /** Returns the methods of one version, as a caller sees them. */
-  at<C extends Contract>(version: number, contract: C): StubOf<C> {
-    return createStub(contract, (method, args) => this.call(version, method, args))
+  /** Returns the methods of one version, as a caller sees them. With a browser, the calls have headers. */
+  at<C extends Contract>(version: number, contract: C, browser?: TestBrowser): StubOf<C> {
+    return createStub(contract, (method, args) => this.call(version, method, args, { browser }))
   }
 
   /** Makes a call with full control over its options. @throws CallError */
@@ -176,7 +179,15 @@ export class TestObject {
       signal: options.signal ?? new AbortController().signal,
       ...defined({ session: options.session })
     }
-    return decodeValue(await this.#host.call(request))
+    const { browser } = options
+    if (browser === undefined) return decodeValue(await this.#host.call(request))
+    const now = this.#init.overrides?.now ?? (() => Date.now())
+    const answer = await this.#host.call({ ...request, ...browser.toRequest() }).catch((thrown: unknown) => {
+      browser.receiveError(toCallError(thrown), now())
+      throw thrown
+    })
+    browser.receive(answer.head, now())
+    return decodeValue(answer)
   }
 
   /** Returns the first version that has the contract of another test object's call. @hidden */

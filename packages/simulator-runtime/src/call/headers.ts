@@ -1,0 +1,97 @@
+// The rules for `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The headers of a response are a part of the encoded answer. So they are
+// stored and repeated with it, and a call that fails has none.
+
+import type { FacadeCode } from '../code/facade.js'
+import { outOfContract } from '../code/failures.js'
+import type { ResponseHead } from '../host-types.js'
+
+/** The most bytes of all names and values that one request sets. */
+export const responseHeaderBytesMax = 8 * 1024
+
+const namePattern = /^[\w!#$%&'*+.^`|~-]{1,100}$/
+const valuePattern = /^[\t\x20-\x7e]*$/
+const redirectStatuses = [301, 302, 303, 307, 308]
+/** Only the peer describes the connection and the body. Only the operator opens the service to other origins. */
+const reservedNames = [
+  /^(connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|http2-settings|expect)$/,
+  /^(content-(length|type|encoding|md5|range)|(content-|repr-)?digest|accept(-encoding|-ranges)?|(if-)?range)$/,
+  /^(instar[\W_]|idempoten(cy|t)-|access-control-)/
+]
+
+/** @throws CallError OutOfContract unless the code has declared headers. The defence against foreign pages depends on that declaration. */
+export function assertUsesHeaders(facade: FacadeCode, member: string): void {
+  if (facade.usesHeaders === true) return
+  const advice =
+    facade.role === 'object'
+      ? 'add it to defineClass(…, { headers: true })'
+      : 'add { headers: true } to the class in `to`, or pass an old class with that option as `from`'
+  throw outOfContract(facade, member, `it uses headers without the option \`headers\`: ${advice}`)
+}
+
+/** Returns a header's name in lower case. @throws TypeError if HTTP does not allow the name */
+export function toHeaderName(name: string): string {
+  if (typeof name === 'string' && namePattern.test(name)) return name.toLowerCase()
+  throw new TypeError('the name of a header is invalid: use 1 to 100 letters, digits and hyphens')
+}
+
+interface StagedHeader {
+  readonly name: string
+  readonly value: string
+  /** The status of a redirect. */
+  readonly status?: number | undefined
+  /** The key prefix of the version whose code has set the header. */
+  readonly owner: string
+  isUndone?: true
+}
+
+/** The headers that a running request has set. No error quotes a value, because it can be a secret. */
+export class StagedHeaders {
+  readonly #staged: StagedHeader[] = []
+
+  /** @throws TypeError if the header is invalid or reserved */
+  set(givenName: string, value: string, owner = ''): void {
+    const name = toHeaderName(givenName)
+    if (reservedNames.some(each => each.test(name)))
+      throw new TypeError(`only the peer sets the header ${name}: remove this call of ctx.setHeader`)
+    if (typeof value !== 'string' || !valuePattern.test(value))
+      throw new TypeError(`the value of the header ${name} must be printable ASCII: use encodeURIComponent`)
+    this.#staged.push({ name, value, owner })
+  }
+
+  /** @throws TypeError if the URL is empty, or the status is no redirect */
+  redirect(url: string, status = 303, owner = ''): void {
+    if (typeof url !== 'string' || url === '' || !redirectStatuses.includes(status))
+      throw new TypeError(`ctx.redirect takes a URL and one of the statuses ${redirectStatuses.join(', ')}`)
+    const value = url.toWellFormed().replace(/[^\x21-\x7e]+/g, encodeURI)
+    this.#staged.push({ name: 'location', value, status, owner })
+  }
+
+  /** Adds the headers of a flow's step that has succeeded. */
+  adopt({ status, headers }: ResponseHead): void {
+    for (const [name, value] of headers) this.#staged.push({ name, value, status, owner: '' })
+  }
+
+  /** Returns a savepoint for {@link rollBack}. */
+  mark(): number {
+    return this.#staged.length
+  }
+
+  /** Discards the headers since the mark, except those of the `kept` owners. */
+  rollBack(mark: number, kept: readonly string[]): void {
+    for (const each of this.#staged.slice(mark)) if (!kept.includes(each.owner)) each.isUndone = true
+  }
+
+  /** Returns all cookies and the last value of each other header, or undefined if there are none. @throws RangeError above the limit */
+  toHead(): ResponseHead | undefined {
+    const standing = this.#staged.filter(each => each.isUndone !== true)
+    if (standing.length === 0) return undefined
+    const last = new Map(standing.map(each => [each.name, each]))
+    const headers = standing
+      .filter(each => each.name === 'set-cookie' || last.get(each.name) === each)
+      .map(({ name, value }) => [name, value] as const)
+    const bytes = headers.reduce((sum, [name, value]) => sum + name.length + value.length, 0)
+    if (bytes > responseHeaderBytesMax)
+      throw new RangeError(`its headers have ${bytes} bytes, but at most ${responseHeaderBytesMax} can be sent`)
+    return { status: standing.findLast(each => each.status !== undefined)?.status, headers }
+  }
+}

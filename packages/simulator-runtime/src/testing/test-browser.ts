@@ -1,0 +1,53 @@
+import { parseTraceparent, type CallError } from '@instar/core'
+import type { CallRequest, ResponseHead } from '../host-types.js'
+
+/** An HTTP caller in a test. It sends back the cookies that it gets, whatever their path, domain or age, and follows no redirect. */
+export class TestBrowser {
+  /** The headers of the next calls, including `cookie`. A test may change them. */
+  readonly headers: Headers
+  /** The headers that the last call has set. Only a redirect and an `HttpFailed` have a status. */
+  response: { readonly status: number | undefined; readonly headers: Headers } = {
+    status: undefined,
+    headers: new Headers()
+  }
+
+  constructor(headers: Readonly<Record<string, string>> = {}) {
+    this.headers = new Headers(headers)
+  }
+
+  /** Returns the fields that a peer adds to the call of an HTTP caller. @hidden */
+  toRequest(): Pick<CallRequest, 'http' | 'traceparent'> {
+    const headers = Object.fromEntries(this.headers)
+    return { http: { headers, answered: () => undefined }, traceparent: parseTraceparent(headers['traceparent']) }
+  }
+
+  /** Takes the response to a call that has ended at the time `nowMs`. @hidden */
+  receive(head: ResponseHead | undefined, nowMs: number): void {
+    this.response = { status: head?.status, headers: new Headers(head?.headers.map(each => [...each])) }
+    for (const line of this.response.headers.getSetCookie()) {
+      const [pair = ''] = line.split(';')
+      const start = pair.slice(0, pair.indexOf('=') + 1)
+      const others =
+        this.headers
+          .get('cookie')
+          ?.split(/; */)
+          .filter(each => !each.startsWith(start)) ?? []
+      const cookies = isExpired(line, nowMs) ? others : [...others, pair]
+      if (cookies.length === 0) this.headers.delete('cookie')
+      else this.headers.set('cookie', cookies.join('; '))
+    }
+  }
+
+  /** Takes the error of a call. @hidden */
+  receiveError(error: CallError, nowMs: number): void {
+    const { status, headers: list = [] } = error.detail.http ?? {}
+    const headers = list.flatMap((name, at) => (at % 2 === 0 ? [[name, list[at + 1] ?? ''] as const] : []))
+    this.receive({ status, headers }, nowMs)
+  }
+}
+
+function isExpired(setCookie: string, nowMs: number): boolean {
+  const maxAge = /; *max-age=(-?\d+)/i.exec(setCookie)?.[1]
+  if (maxAge !== undefined) return Number(maxAge) <= 0
+  return Date.parse(/; *expires=([^;]+)/i.exec(setCookie)?.[1] ?? '') <= nowMs
+}
