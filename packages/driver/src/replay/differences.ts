@@ -172,5 +172,6 @@ export function isPrivate({ old, stranger }: Baseline): boolean {
 function looksLikeStranger({ stranger, next }: Compared): boolean {
   if (isRefusal(next)) return true
   if (next.status !== stranger?.status) return false
-  return isSuccess(next) ? findLoss([stranger], next) === undefined : isGone(next)
+  // A class refuses a stranger with `Failed`, which has the status 422.
+  return isSuccess(next) ? findLoss([stranger], next) === undefined : isGone(next) || next.status === 422
 }

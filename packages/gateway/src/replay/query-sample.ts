@@ -1,15 +1,16 @@
-// The sample of a class's recent queries. Their arguments can be secrets, so the sample is never stored, logged or shown.
+// The sample of a class's recent queries. Their arguments and headers can be secrets, so the sample is never stored, logged or shown.
 
 import { CallError, isHttpCaller } from '@instar/core'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
-import { fromEnvelope, offersQuery } from '@instar/host'
+import { fromEnvelope, fromRequestEnvelope, offersQuery, toEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { valueOf, without } from '../http/headers.js'
 import { toProblem } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
 import { callHeader } from '../http/route-request.js'
 import { ageMsMax, refreshMs, routesMax } from './read-sample.js'
-import { hostCallMs } from './recorded-read.js'
+import { credentialHeader, hostCallMs } from './recorded-read.js'
 
 /** One method serves many kinds of arguments, so the sample keeps more calls of it than of a program's route. */
 const callsMax = 4
@@ -40,7 +41,8 @@ export class QuerySample {
     const atMs = this.#now()
     if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
     if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
-    kept.unshift(new RecordedQuery(header, body, atMs))
+    const hasHeaders = isHttpCaller(header.caller) && facades.some(each => each.usesHeaders)
+    kept.unshift(new RecordedQuery(header, body, atMs, hasHeaders))
     this.#onFirst?.()
     this.#onFirst = undefined
   }
@@ -61,14 +63,23 @@ class RecordedQuery implements SampledRead {
   readonly atMs: number
   readonly #header: HostCallHeader
   readonly #body: Uint8Array
+  /** The headers with credentials that the class can read, as alternating names and values. */
+  readonly #credentials: readonly string[]
 
-  constructor({ version, className, method, revision, caller }: HostCallHeader, body: Uint8Array, atMs: number) {
+  constructor(
+    { version, className, method, revision, caller }: HostCallHeader,
+    body: Uint8Array,
+    atMs: number,
+    hasHeaders: boolean
+  ) {
     this.route = method
     this.revision = revision
     this.atMs = atMs
     this.#header = { ...callHeader({ version, className }, method, hostCallMs), revision, caller }
     // The body can be a part of a much larger buffer.
     this.#body = new Uint8Array(body)
+    const headers = hasHeaders ? fromRequestEnvelope(body)[1] : []
+    this.#credentials = without(headers, { has: name => !credentialHeader.test(name) })
   }
 
   isSameCall({ caller }: HostCallHeader, body: Uint8Array): boolean {
@@ -76,12 +87,27 @@ class RecordedQuery implements SampledRead {
   }
 
   hasSameCaller(other: SampledRead): boolean {
-    return #header in other && other.#header.caller === this.#header.caller
+    return (
+      #header in other &&
+      other.#header.caller === this.#header.caller &&
+      other.#credentials.join('\n') === this.#credentials.join('\n')
+    )
   }
 
-  /** The peer checks the credentials of a class's callers, so a release cannot log them out. */
-  withoutCredentials(): undefined {
-    return undefined
+  /** Keeps the caller's name, because the peer checks tokens and certificates itself. */
+  withoutCredentials(): SampledRead | undefined {
+    return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeader)
+  }
+
+  withAuthorizationOnly(): SampledRead | undefined {
+    if (valueOf(this.#credentials, 'authorization') === undefined) return undefined
+    return valueOf(this.#credentials, 'cookie') === undefined ? this : this.#withoutHeaders(/^cookie$/)
+  }
+
+  #withoutHeaders(names: RegExp): RecordedQuery {
+    const [verb, headers, args] = fromRequestEnvelope(this.#body)
+    const body = toEnvelope(verb, without(headers, { has: name => names.test(name) }), args)
+    return new RecordedQuery(this.#header, body, this.atMs, true)
   }
 
   follow(): undefined {
@@ -94,7 +120,9 @@ class RecordedQuery implements SampledRead {
       return { status: 404, contentType: '', body: noBytes }
     try {
       const bytes = await host.call(this.#header, this.#body, signal)
-      const body = Buffer.from(toJsonText(decodeValue(isHttpCaller(caller) ? fromEnvelope(bytes)[2] : bytes)))
+      const [redirect, , result = bytes] = isHttpCaller(caller) ? fromEnvelope(bytes) : []
+      if (redirect !== undefined && redirect >= 300) return { status: redirect, contentType: '', body: noBytes }
+      const body = Buffer.from(toJsonText(decodeValue(result)))
       return { status: 200, contentType: 'application/json', body, isTranslated: revision < host.plan.object.revision }
     } catch (thrown) {
       if (!(thrown instanceof CallError) || thrown.code === 'Unreachable' || signal.aborted) throw thrown
