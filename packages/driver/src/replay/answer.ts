@@ -21,6 +21,8 @@ export interface SampledRead {
   readonly route: string
   /** The revision of the contract at which the request was answered. */
   readonly revision: number
+  /** Whether the peer has checked the caller's certificate or token. The response then does not show what a stranger may see. */
+  readonly isAuthenticated?: boolean
   /** Whether another read has the same credentials. */
   hasSameCaller(other: SampledRead): boolean
   /** Returns the same request as a stranger would send it. Undefined if it has no credentials. */

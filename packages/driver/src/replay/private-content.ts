@@ -19,8 +19,10 @@ const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|ve
 /** Returns the private content of each read that has some. */
 export function findPrivateContent(baselines: readonly Baseline[]): PrivateContent[] {
   const open = new Set<number>()
-  for (const { stranger, old } of baselines)
-    for (const phrase of (stranger ?? old[0])?.content?.phrases ?? []) open.add(phrase)
+  for (const { read, stranger, old } of baselines) {
+    const shown = stranger ?? (read.isAuthenticated === true ? undefined : old[0])
+    for (const phrase of shown?.content?.phrases ?? []) open.add(phrase)
+  }
   const found = baselines.filter(mayBePrivate).flatMap(baseline => {
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
     // On a public page, a time or a counter can differ from the stranger's by chance.

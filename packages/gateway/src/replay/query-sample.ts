@@ -1,6 +1,6 @@
 // The sample of a class's recent queries. Their arguments and headers can be secrets, so the sample is never stored, logged or shown.
 
-import { CallError, isHttpCaller } from '@instar/core'
+import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/core'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
 import { fromEnvelope, fromRequestEnvelope, offersQuery, toEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'
@@ -80,6 +80,11 @@ class RecordedQuery implements SampledRead {
     this.#body = new Uint8Array(body)
     const headers = hasHeaders ? fromRequestEnvelope(body)[1] : []
     this.#credentials = without(headers, { has: name => !credentialHeader.test(name) })
+  }
+
+  get isAuthenticated(): boolean {
+    const { caller } = this.#header
+    return !isAnonymousCaller(caller) && !caller.startsWith('public:')
   }
 
   isSameCall({ caller }: HostCallHeader, body: Uint8Array): boolean {

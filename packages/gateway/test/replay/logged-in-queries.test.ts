@@ -1,0 +1,67 @@
+import { defaultPace, learnBaseline, replayReads, type ReplayTarget } from '@instar/driver'
+import { toEnvelope } from '@instar/host'
+import { Failed, type ObjectContext } from '@instar/simulator-runtime'
+import { encodeValue } from '@instar/simulator-runtime/codec'
+import { expect, it } from 'vitest'
+import { callHeader } from '../../src/http/route-request.js'
+import { QuerySample } from '../../src/replay/query-sample.js'
+import { startWebClass } from '../web-class.js'
+
+type Page = (ctx: ObjectContext) => unknown
+const notes = ['buy a ring', 'call the bank']
+const guarded =
+  (forStranger: Page, login = 'id=ada'): Page =>
+  ctx =>
+    ctx.caller === 'member' || (ctx.header('cookie') ?? ctx.header('authorization')) === login
+      ? notes
+      : forStranger(ctx)
+const refuse: Page = () => Promise.reject(new Failed('log in'))
+const strangerPages = Object.entries<Page>({
+  refuses: refuse,
+  redirects: ctx => ctx.redirect('/login'),
+  'shows nothing to': () => []
+})
+
+/** Replays the queries of a logged-in user and of a member, and returns the differences. */
+async function replay(running: Page, next: Page, credential = 'cookie') {
+  const [before, after] = [await startWebClass(running), await startWebClass(next)]
+  const toTarget = (host: typeof before) =>
+    ({ host: { ...host, plan: { object: { revision: 1 } } } }) as unknown as ReplayTarget
+  const sample = new QuerySample(
+    () => 0,
+    () => undefined
+  )
+  const header = { ...callHeader({ version: 1, className: 'Site' }, 'look'), revision: 1 }
+  sample.add(
+    { ...header, caller: 'http:(public)' },
+    toEnvelope('GET', [credential, 'id=ada'], encodeValue([])),
+    before.facades
+  )
+  sample.add({ ...header, caller: 'member' }, encodeValue([]), before.facades)
+  const pace = { ...defaultPace, settleMs: 0, signal: new AbortController().signal }
+  const baselines = await learnBaseline(sample.reads(), work => work(toTarget(before)), pace)
+  return (await replayReads(baselines, toTarget(after), pace, false)).differences
+}
+
+it.each(strangerPages)(
+  'catches a leak after a release that %s strangers, and no other way to refuse them',
+  async (_, page) => {
+    expect(await replay(guarded(page), () => notes)).toMatchObject([{ kind: 'exposed', isCaught: true }])
+    for (const [, other] of strangerPages) expect(await replay(guarded(page), guarded(other))).toEqual([])
+  }
+)
+
+it('passes a public page that a logged-in user has read', async () => {
+  expect(
+    await replay(
+      () => notes,
+      () => notes
+    )
+  ).toEqual([])
+})
+
+it('only names ended sessions, and catches a lock-out of callers with Authorization', async () => {
+  const pages = [guarded(refuse), guarded(refuse, 'other')] as const
+  expect(await replay(...pages)).toMatchObject([{ kind: 'logout', isCaught: false }])
+  expect(await replay(...pages, 'authorization')).toMatchObject([{ kind: 'lockOut', isCaught: true }])
+})
