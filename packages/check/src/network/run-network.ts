@@ -4,6 +4,7 @@ import type { Contract, StubOf } from '@instar/simulator-runtime'
 import { areSameContracts, createStub, revisionsOf, seededRandom } from '@instar/simulator-runtime/internal'
 import {
   createTestNetwork,
+  TestBrowser,
   type NodeCall,
   type TestNetwork,
   type TestNodeInit
@@ -62,6 +63,8 @@ class Runner {
   readonly #nodes = new Map<string, CheckedNode>()
   readonly #removed: Array<{ readonly node: CheckedNode; readonly atMs: number }> = []
   readonly #made: Made[] = []
+  /** The cookies of each client at each node. */
+  readonly #browsers = new Map<string, TestBrowser>()
   readonly #actions: Array<Promise<unknown>> = []
   readonly #lines: StoryLine[] = []
   readonly #counts = { calls: 0, events: 0 }
@@ -294,10 +297,12 @@ class Runner {
       Object.assign(call, ended, { endMs: this.#network.nowMs })
       line.what = `${words} = ${answer}, after ${call.endMs - call.startMs} ms`
     }
+    const browser = this.#browsers.get(`${caller} ${call.node}`) ?? new TestBrowser()
+    this.#browsers.set(`${caller} ${call.node}`, browser)
     this.#made.push(made)
     this.#counts.calls++
     try {
-      const result = await this.#network.begin(call.node, version, call.method, call.args, caller)
+      const result = await this.#network.begin(call.node, version, call.method, call.args, caller, browser)
       end(show(result), { outcome: 'ok', result })
       this.#succeeded(call.node, version, call.method)
       return structuredClone(result)

@@ -96,3 +96,29 @@ describe('opening calls', { timeout: 60_000 }, () => {
     await expect(check(Vault, { specifications: [other] })).rejects.toThrow(/^defineCalls names Safe .* no version has/)
   })
 })
+
+it(
+  'the cookie of the opening reaches the random calls, so the check finds a mistake behind a login',
+  { timeout: 60_000 },
+  async () => {
+    const withCookie = (notesMax: number) =>
+      defineClass(
+        vault,
+        class extends listing(notesMax) {
+          override async login(password: string) {
+            this.ctx.setHeader('Set-Cookie', `id=${(await super.login(password)).session}; HttpOnly`)
+            return { session: '' }
+          }
+          override notes() {
+            return super.notes(this.ctx.header('Cookie')?.slice(3) ?? 'none')
+          }
+        },
+        { headers: true }
+      )
+    const run = (notesMax: number) =>
+      check(Vault, { versions: [withCookie(Infinity), withCookie(notesMax)], specifications })
+    assertPassed(await run(Infinity))
+    const report = await run(1)
+    expect(() => assertPassed(report)).toThrow('list')
+  }
+)
