@@ -23,7 +23,7 @@ const limitSections = {
   Callers: ['defaultCallerLimits'],
   Subscriptions: ['defaultWatchLimits'],
   'One channel of a caller': ['defaultChannelLimits'],
-  HTTP: ['defaultHttpLimits'],
+  HTTP: ['defaultHttpLimits', 'responseHeaderBytesMax'],
   Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
   Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],

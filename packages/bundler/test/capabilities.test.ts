@@ -1,10 +1,11 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { defineClass, defineContract, defineUpgrade } from '@instar/simulator-runtime'
 import { expect, it, onTestFinished } from 'vitest'
 import { buildBundle } from '../src/build-bundle.js'
 import { withCapabilities } from '../src/capabilities.js'
-import type { ModuleFacts } from '../src/module-facts.js'
+import { factsOf, type ModuleFacts } from '../src/module-facts.js'
 
 const twin = { past: 'twin' } as ModuleFacts
 
@@ -60,4 +61,18 @@ it.each([
   ['exports.run = function () { return this.ctx.randomBytes(8) }', ['randomBytes']]
 ])('the installed package %s uses %j', async (installed, uses) => {
   expect(await findUses(`export { run } from 'installed'`, {}, installed)).toEqual(uses)
+})
+
+it('a module needs headers if its class or one of its simulation objects may use them', () => {
+  const empty = defineContract('Empty', {})
+  const [plain, web] = [defineClass(empty, Object, { headers: false }), defineClass(empty, Object, { headers: true })]
+  const away = defineUpgrade({ from: web, to: plain, past: Object })
+  for (const each of [
+    web,
+    defineUpgrade({ from: plain, to: web }),
+    away,
+    defineClass(empty, Object, { simulations: [away] })
+  ])
+    expect(factsOf(each).uses).toEqual(['headers'])
+  expect(factsOf(defineUpgrade({ from: plain, to: plain })).uses).toBeUndefined()
 })

@@ -1,5 +1,5 @@
 import { gzipSync } from 'node:zlib'
-import { CallError } from '@instar/core'
+import { CallError, parseTraceparent } from '@instar/core'
 import {
   decodeValue,
   encodeValue,
@@ -85,6 +85,12 @@ export function runtimeDecoders(): readonly Decoder[] {
       covers: ['program:parseCounterLine'],
       seeds: [Buffer.from('{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"]}]}')],
       decode: bytes => parseCounterLine(Buffer.from(bytes).toString())
+    },
+    {
+      name: 'traceparent',
+      covers: ['core:parseTraceparent'],
+      seeds: [Buffer.from('00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01')],
+      decode: bytes => parseTraceparent(Buffer.from(bytes).toString())
     },
     {
       name: 'gRPC timeout',

@@ -19,6 +19,7 @@ const header: fc.Arbitrary<CallHeader> = fc
       remainingMs: fc.integer({ min: 0, max: 0xffffffff }),
       session: hex(32),
       seq: fc.integer({ min: 1, max: 2 ** 48 - 1 }),
+      traceparent: hex(31).map(id => `00-1${id}-b7ad6b7169203331-01`),
       isRepeat: fc.constant(true as const),
       chain: fc.record({
         hops: fc.integer({ min: 1, max: 255 }),

@@ -5,8 +5,8 @@ import type { FacadeCode } from '../code/facade.js'
 import { outOfContract } from '../code/failures.js'
 import type { ResponseHead } from '../host-types.js'
 
-/** The most bytes of all names and values that one request sets. */
-export const responseHeaderBytesMax = 8 * 1024
+/** The maximum size of the HTTP headers that a class sets in one response. */
+const responseHeaderBytesMax = 8 * 1024
 
 const namePattern = /^[\w!#$%&'*+.^`|~-]{1,100}$/
 const valuePattern = /^[\t\x20-\x7e]*$/
