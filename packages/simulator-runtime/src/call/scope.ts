@@ -152,6 +152,7 @@ export class Scope implements RequestScope {
     const name = toHeaderName(givenName)
     const { request } = this.#init
     const { http } = request
+    request.reads?.addHeader(name)
     http?.onRead?.(name)
     if (name === 'traceparent') return request.traceparent
     return http !== undefined && Object.hasOwn(http.headers, name) ? http.headers[name] : undefined
