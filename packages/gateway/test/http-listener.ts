@@ -19,7 +19,7 @@ import type { Served } from '../src/http/route-request.js'
 import type { HttpSettings } from '../src/http/settings.js'
 import type { ReadSample } from '../src/replay/read-sample.js'
 import type { Router } from '../src/rpc/router.js'
-import type { Subscribe } from '../src/watch/subscription.js'
+import type { Subscribe } from '../src/rpc/watch/subscription.js'
 import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {

@@ -1,7 +1,7 @@
 import { CallError, type VersionRoute } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { vi } from 'vitest'
-import type { Delivery, Subscribe, WatchRequest } from '../src/watch/subscription.js'
+import type { Delivery, Subscribe, WatchRequest } from '../src/rpc/watch/subscription.js'
 
 interface FakeSubscription {
   readonly request: WatchRequest

@@ -6,7 +6,7 @@ import type { Deadlines } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { MemberList } from './members.js'
-import type { ReadSet } from './watch/read-set.js'
+import type { ReadSet } from './state/read-set.js'
 import type { defaultLimits } from './default-limits.js'
 
 /** Everything that a host runtime gets from the process that contains it. */

@@ -7,7 +7,7 @@ import { accountOf } from './bound-connections.js'
 import { isCrossOrigin } from './cross-site-request.js'
 import { ownCheckMark } from './headers.js'
 import { isLoopback } from './listen-address.js'
-import type { Quota } from './quota.js'
+import type { Quota } from '../access/quota.js'
 import { withoutToken, type RequestHead } from './request-head.js'
 import type { HttpSettings } from './settings.js'
 

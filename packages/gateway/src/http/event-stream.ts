@@ -1,7 +1,7 @@
 import { CallError, isRetryable, messageOf } from '@instar/core'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { toTaggedJson } from '@instar/simulator-runtime/web'
-import type { Delivery, Subscribe, Subscription, WatchRequest, WatchResult } from '../watch/subscription.js'
+import type { Delivery, Subscribe, Subscription, WatchRequest, WatchResult } from '../rpc/watch/subscription.js'
 import type { Exchange } from './exchange.js'
 import { toProblem, type Answer } from './problem.js'
 import { toJsonText } from './reply.js'

@@ -3,14 +3,14 @@ import { CallError } from '@instar/core'
 import { encodeArguments } from '@instar/simulator-runtime/codec'
 import type { WatchedQuery } from '@instar/simulator-runtime/web'
 import type { Access } from '../access/access.js'
-import type { WatchRequest } from '../watch/subscription.js'
+import type { WatchRequest } from '../rpc/watch/subscription.js'
 import { findRequestedVersion, followContract, servedContractId } from './contract-version.js'
 import { deliver, targetOf, type DispatcherInit } from './delivery.js'
 import { EventStream } from './event-stream.js'
 import type { Exchange } from './exchange.js'
 import { parseWatchedQueries } from './fetch-protocol.js'
 import { argumentsOf, droppedFromQueries } from './host-calls.js'
-import { Quota } from './quota.js'
+import { Quota } from '../access/quota.js'
 import { abortResponse } from './reply.js'
 import { callHeader, chooseVersion, type ServedVersion } from './route-request.js'
 
@@ -112,7 +112,6 @@ export class EventStreams {
     const authorize = () => token && access.tokenWithKey(token.key)
     return queries.map(({ method, args, lastEventId }) => ({
       ...{ caller, account, headers, authorize, lastEventId },
-      from: 'http',
       header: callHeader(at, method, limits.callMs),
       // The copy releases the encoder's large buffer.
       args: new Uint8Array(encodeArguments(method, args))

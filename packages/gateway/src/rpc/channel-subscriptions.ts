@@ -11,7 +11,7 @@ import {
   type Cancellation
 } from '@instar/rpc'
 import type { Identified } from '../access/access.js'
-import type { Delivery, Subscribe, Subscription } from '../watch/subscription.js'
+import type { Delivery, Subscribe, Subscription } from './watch/subscription.js'
 
 /** A reply has further updates only up to this size, so that it does not delay the replies to commands. */
 const replyBytesMax = 256 * 1024
@@ -66,7 +66,7 @@ export class ChannelSubscriptions {
     const { className, version, chainId, remainingMs } = header
     const subscription = this.#subscribe(
       {
-        ...{ caller: who.caller, from: who.kind, account: toAccount(who), args, lastEventId },
+        ...{ caller: who.caller, account: toAccount(who), args, lastEventId },
         header: { className, version, chainId, method, remainingMs },
         authorize: () => this.#authorize(who)
       },

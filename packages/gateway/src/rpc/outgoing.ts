@@ -19,7 +19,7 @@ import {
 } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { type OutgoingCall } from '@instar/simulator-runtime/host'
-import type { Subscribe } from '../watch/subscription.js'
+import type { Subscribe } from './watch/subscription.js'
 import { ChannelSubscriptions } from './channel-subscriptions.js'
 import type { Router } from './router.js'
 

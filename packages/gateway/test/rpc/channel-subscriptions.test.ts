@@ -3,7 +3,7 @@ import { Channel, createTransportPair, Watcher, type EncodedEvent, type Hello, t
 import { expect, onTestFinished, test } from 'vitest'
 import type { Identified } from '../../src/access/access.js'
 import { ChannelSubscriptions } from '../../src/rpc/channel-subscriptions.js'
-import type { Delivery, Subscribe, WatchRequest } from '../../src/watch/subscription.js'
+import type { Delivery, Subscribe, WatchRequest } from '../../src/rpc/watch/subscription.js'
 
 /** A watcher and a peer with a real channel between them. The test sets the results of the peer's query. */
 class Link {

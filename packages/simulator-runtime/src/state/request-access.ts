@@ -1,4 +1,4 @@
-import type { ReadSet } from '../watch/read-set.js'
+import type { ReadSet } from './read-set.js'
 import type { Access, EntrySource } from './access.js'
 import { Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
 import { storedEntries, mergedEntries } from './merged-entries.js'

@@ -10,7 +10,7 @@ import { isInRange, type ByteKey, type Layer } from '../state/layer.js'
 import { allStates } from '../state/spaces.js'
 import { Histories } from './history.js'
 import { ReadIndex, type StateReads } from './read-index.js'
-import { ReadSet, type QueryInput } from './read-set.js'
+import { ReadSet, type QueryInput } from '../state/read-set.js'
 
 /** The response to a call with a `watchId`. */
 export interface WatchedRun {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { startWebClass } from '../web-class.js'
+import { startWebClass } from '../../web-class.js'
 import { createSubscriptions } from './watch-kit.js'
 
 it('subscribers share a rerun only if they have the same value of the header that the class reads', async () => {

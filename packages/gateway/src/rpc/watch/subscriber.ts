@@ -1,7 +1,7 @@
 import { hash, randomUUID } from 'node:crypto'
 import { CallError, shownCaller } from '@instar/core'
 import type { WatchedRun } from '@instar/simulator-runtime/host'
-import type { Quota } from '../http/quota.js'
+import type { Quota } from '../../access/quota.js'
 import type { Delivery, Subscription, WatchRequest, WatchResult } from './subscription.js'
 
 /** A finished run of a watched query. */

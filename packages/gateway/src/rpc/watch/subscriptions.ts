@@ -5,7 +5,7 @@
 // with the request of the group's first member. If that run reads other headers than before, the group is divided anew before any delivery.
 
 import { backoffMs, CallError, isRetryable } from '@instar/core'
-import { Quota } from '../http/quota.js'
+import { Quota } from '../../access/quota.js'
 import { QueryRunner, type QueryRunnerInit } from './query-runner.js'
 import { RerunQueue } from './rerun-queue.js'
 import { Subscriber, type Run, type SubscriberInit } from './subscriber.js'

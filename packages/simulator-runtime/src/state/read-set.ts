@@ -1,5 +1,5 @@
-import type { EntrySource } from '../state/access.js'
-import type { ByteKey, KeyRange } from '../state/layer.js'
+import type { EntrySource } from './access.js'
+import type { ByteKey, KeyRange } from './layer.js'
 
 /** A source of a query's result, besides the state and the headers. */
 export type QueryInput = 'caller' | 'members' | 'peers' | 'random' | 'time'

@@ -7,7 +7,7 @@ import { CallError, type Token } from '@instar/core'
 import type { HostCallHeader } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { encodeValue } from '../../../simulator-runtime/src/codec/index.js'
+import { encodeValue } from '../../packages/simulator-runtime/src/codec/index.js'
 import {
   command,
   defineClass,
@@ -15,11 +15,11 @@ import {
   Failed,
   query,
   type ObjectContext
-} from '../../../simulator-runtime/src/index.js'
-import { createTestObject, type TestObjectInit } from '../../../simulator-runtime/src/testing/index.js'
-import * as twins from '../../../simulator-runtime/test/fixtures/twins.js'
-import type { SubscriptionsInit } from '../../src/watch/subscriptions.js'
-import { createSubscriptions } from './watch-kit.js'
+} from '../../packages/simulator-runtime/src/index.js'
+import { createTestObject, type TestObjectInit } from '../../packages/simulator-runtime/src/testing/index.js'
+import * as twins from '../../packages/simulator-runtime/test/fixtures/twins.js'
+import type { SubscriptionsInit } from '../../packages/gateway/src/rpc/watch/subscriptions.js'
+import { createSubscriptions } from '../../packages/gateway/test/rpc/watch/watch-kit.js'
 
 const plain = query(z.tuple([]), z.unknown())
 const notes = defineContract('Notes', {

@@ -1,4 +1,4 @@
-import type { CallError, CallerIdentity, Token } from '@instar/core'
+import type { CallError, Token } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 
 /**
@@ -11,7 +11,6 @@ export type Subscribe = (request: WatchRequest, onReady: () => void) => Subscrip
 /** A query and its caller. */
 export interface WatchRequest {
   readonly caller: string
-  readonly from: CallerIdentity['kind']
   /** The name under which the limits count the subscription. */
   readonly account: string
   /** `remainingMs` limits the wait for the first result. */

@@ -1,9 +1,9 @@
 import { CallError, type VersionRoute } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { onTestFinished, vi } from 'vitest'
-import { CallRecord } from '../../src/rpc/call-record.js'
-import type { WatchRequest } from '../../src/watch/subscription.js'
-import { Subscriptions, type SubscriptionsInit } from '../../src/watch/subscriptions.js'
+import { CallRecord } from '../../../src/rpc/call-record.js'
+import type { WatchRequest } from '../../../src/rpc/watch/subscription.js'
+import { Subscriptions, type SubscriptionsInit } from '../../../src/rpc/watch/subscriptions.js'
 
 export type WatchOptions = Partial<WatchRequest> & { readonly version?: number; readonly isSlow?: boolean }
 
@@ -50,7 +50,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
     const seen: unknown[] = []
     let changed = Promise.withResolvers<void>()
     let readCount = 0
-    const subscription = subscriptions.subscribe({ from: 'member', ...request }, () => void (isSlow ?? watcher.take()))
+    const subscription = subscriptions.subscribe(request, () => void (isSlow ?? watcher.take()))
     const watcher = {
       seen,
       lastEventId: '',
