@@ -15,7 +15,9 @@ test('a page keeps its watch, and each command runs once, through an extension, 
   const watching = (async () => {
     for await (const { value } of events) seen.push(value)
   })()
-  onTestFinished(async () => void (await Promise.all([events.return?.(), watching])))
+  onTestFinished(async () => {
+    await Promise.all([events.return?.(), watching])
+  })
 
   let count = 0
   async function incrementDuring(step: Promise<unknown>): Promise<void> {

@@ -24,6 +24,9 @@ const notes = defineContract('Notes', {
 const extended = defineContract('Notes', { ...notes.methods, size: query(z.tuple([]), z.int()) })
 const values = [new Date(5), 2n ** 63n, new Uint8Array([0, 255]), undefined, NaN, '$date:5', { a: undefined }, null]
 
+/** The envelope of a response has a status in place of the verb. */
+const toResponse = (status: number, headers: string[], bytes: Uint8Array) => toEnvelope(status as never, headers, bytes)
+
 function toFacades(...contracts: Contract[]) {
   return contracts.map((contract, at) => ({
     ...({ revision: at + 1, role: at === 0 ? 'object' : 'future', className: 'Notes', implementation: '' } as const),
@@ -39,13 +42,13 @@ async function start(limits: Parameters<typeof startListener>[0] = {}) {
   const { port } = await startListener({
     ...{ subscribe, serving, settings: { public: true }, ...limits },
     async router(_caller, { method, version }, body) {
-      if (method === openSessionMethod) return toEnvelope(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
+      if (method === openSessionMethod) return toResponse(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
       ran.push(method)
-      if (method === 'logIn') return toEnvelope(303, ['set-cookie', 'a=1', 'location', '/'], encodeValue(undefined))
+      if (method === 'logIn') return toResponse(303, ['set-cookie', 'a=1', 'location', '/'], encodeValue(undefined))
       if (method === 'refuse')
         throw new CallError('Failed', { message: '', http: { status: 503, headers: [], body: 'no' } })
       const [argument = version] = decodeValue(fromEnvelope(body)[2]) as unknown[]
-      return toEnvelope(200, [], encodeValue(argument))
+      return toResponse(200, [], encodeValue(argument))
     }
   })
   const url = `http://127.0.0.1:${port}`

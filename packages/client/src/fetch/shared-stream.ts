@@ -87,9 +87,10 @@ export class SharedStream {
       const reader = (response.body as ReadableStream<Uint8Array>).getReader()
       for (;;) {
         const { done, value } = await unlessSilent(reader.read())
-        if (done || signal.aborted) return onBroken('the stream has ended')
+        if (done || signal.aborted) break
         parser.feed(decoder.decode(value, { stream: true }))
       }
+      onBroken('the stream has ended')
     } catch (thrown) {
       onBroken(thrown)
     }

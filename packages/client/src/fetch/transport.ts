@@ -1,4 +1,4 @@
-import { CallError, isCallErrorCode, messageOf, type CallErrorDetail } from '@instar/core'
+import { CallError, isCallErrorCode, messageOf } from '@instar/core'
 import type { Contract } from '@instar/simulator-runtime'
 import { findOpaqueMethod, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { FetchClientOptions } from './options.js'
@@ -87,7 +87,7 @@ export function parseProblem(text: string): CallError | undefined {
     const { title: _, status, code, detail: message, ...rest } = JSON.parse(text) as Record<string, unknown>
     if (typeof code !== 'string' || typeof message !== 'string' || !('executed' in rest)) return undefined
     const otherCode = status === 401 || status === 403 ? 'NotAdmitted' : 'InvalidInput'
-    return new CallError(isCallErrorCode(code) ? code : otherCode, { ...rest, message } as CallErrorDetail)
+    return new CallError(isCallErrorCode(code) ? code : otherCode, { ...rest, message })
   } catch {
     // The caller reports the text as a foreign response.
     return undefined
