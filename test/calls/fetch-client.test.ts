@@ -31,6 +31,7 @@ function toFacades(...contracts: Contract[]) {
   return contracts.map((contract, at) => ({
     ...({ revision: at + 1, role: at === 0 ? 'object' : 'future', className: 'Notes', implementation: '' } as const),
     fingerprint: fingerprintContract(contract),
+    usesHeaders: true as const,
     methods: Object.entries(contract.methods).map(([name, { kind, http }]) => ({ name, kind, ...(http && { http }) }))
   }))
 }
@@ -171,5 +172,26 @@ test('a watch tries again after an error that a rollback can end', async () => {
   await opened(0).then(each => each.push(new CallError('OutOfContract', { message: 'on trial', retryAfterMs: 1 })))
   await opened(1).then(each => each.push(7))
   expect((await first).value).toMatchObject({ value: 7 })
+  await events.return?.()
+})
+
+test("a class without assets and headers is watched at each query's own path, which a proxy may guard", async () => {
+  const { connect, opened, serve } = await start()
+  serve({ facades: toFacades(notes).map(({ usesHeaders: _, ...facade }) => facade) })
+  const requests: string[] = []
+  const client = connect({
+    async fetch(url, init) {
+      const response = await fetch(url, init)
+      requests.push(`${init.method} ${new URL(url).pathname} ${response.status}`)
+      return response
+    }
+  })
+  const events = client.read.watch([{ id: 1 }], { lastEventId: 'before' })
+  const first = events.next()
+  const subscription = await opened(0)
+  subscription.push(values)
+  expect((await first).value).toMatchObject({ value: values })
+  expect(subscription.request.lastEventId).toBe('before')
+  expect(requests).toEqual(['POST / 404', 'GET /notes/1 200'])
   await events.return?.()
 })

@@ -11,9 +11,9 @@ interface Call {
 
 /** Calls a method, and retries it until the deadline. All attempts of a command or flow have one Idempotency-Key. @throws CallError */
 export async function callMethod(transport: Transport, call: Call, timeoutMs = 60_000): Promise<unknown> {
-  const request = encodeOrRefuse(call.name, () => toRequest(call))
+  const request = toRequest(call)
   const hasEffects = call.method.kind !== 'query'
-  const headers: Record<string, string> = { 'instar-method': encodeURIComponent(call.name) }
+  const headers: Record<string, string> = { ...request.headers }
   if (hasEffects) headers['idempotency-key'] = createKey()
   const signal = AbortSignal.timeout(timeoutMs)
   // Unlike the monotonic clock, the wall clock advances while a laptop sleeps.
@@ -37,7 +37,13 @@ export async function callMethod(transport: Transport, call: Call, timeoutMs = 6
   }
 }
 
-function toRequest({ name, method: { http }, args }: Call): Pick<PeerRequest, 'verb' | 'path' | 'body'> {
+/** Returns the request for the method's own route. @throws CallError InvalidInput */
+export function toRequest(call: Call): Omit<PeerRequest, 'signal'> {
+  const route = encodeOrRefuse(call.name, () => toRoute(call))
+  return { ...route, headers: { 'instar-method': encodeURIComponent(call.name) } }
+}
+
+function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'verb' | 'path' | 'body'> {
   if (http === undefined) return { verb: 'POST', path: `/${encodeURIComponent(name)}`, body: toTaggedJson(args) }
   const { body, ...parameters } = (args[0] ?? {}) as Record<string, unknown>
   const { verb, url } = toHttpRequest(http, parameters)

@@ -1,5 +1,5 @@
 import type { ClientOf, Contract, WatchOptions } from '@instar/simulator-runtime'
-import { callMethod } from './call-method.js'
+import { callMethod, toRequest } from './call-method.js'
 import type { FetchClientOptions } from './options.js'
 import { SharedStream } from './shared-stream.js'
 import { Transport } from './transport.js'
@@ -17,7 +17,9 @@ export function createClient<C extends Contract>(contract: C, options: FetchClie
   const stream = new SharedStream(transport, options)
   const methods = Object.entries(contract.methods).map(([name, method]) => {
     const call = (...args: unknown[]) => callMethod(transport, { name, method, args }, options.timeoutMs)
-    const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, name, args, own)
+    const createOwnStream = (args: readonly unknown[]) =>
+      new SharedStream(transport, options, toRequest({ name, method, args }))
+    const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, createOwnStream, name, args, own)
     return [name, method.kind === 'query' ? Object.assign(call, { watch }) : call]
   })
   return Object.fromEntries(methods) as ClientOf<C>

@@ -6,7 +6,7 @@ import { CallError, isRetryable } from '@instar/core'
 import { toTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'
-import { backoffMs, parseProblem, type Transport } from './transport.js'
+import { backoffMs, parseProblem, type PeerRequest, type Transport } from './transport.js'
 
 /** The state of one watch. The stream writes it, and then calls `wake`. */
 export interface Watch extends WatchedQuery {
@@ -29,12 +29,15 @@ const browser = globalThis as Partial<EventTarget> & { document?: EventTarget & 
 export class SharedStream {
   readonly #transport: Transport
   readonly #options: FetchClientOptions
+  readonly #ownRequest: Omit<PeerRequest, 'signal'> | undefined
   readonly #watches = new Set<Watch>()
   #connection: AbortController | undefined
   #nextAttempt: ReturnType<typeof setTimeout> | undefined
   #failures = 0
 
-  constructor(transport: Transport, options: FetchClientOptions) {
+  /** @param ownRequest makes this the stream of a single watch, at the route of its query */
+  constructor(transport: Transport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
+    this.#ownRequest = ownRequest
     this.#transport = transport
     this.#options = options
   }
@@ -82,7 +85,9 @@ export class SharedStream {
     this.#nextAttempt = undefined
     try {
       const body = toTaggedJson(watches.map(({ method, args, lastEventId }) => ({ method, args, lastEventId })))
-      const request = { verb: 'POST', path: '/', headers: { accept: 'text/event-stream' }, body, signal }
+      const own = this.#ownRequest
+      const headers = { ...own?.headers, accept: 'text/event-stream', 'last-event-id': watches[0]?.lastEventId ?? '' }
+      const request = { verb: 'POST', path: '/', body, ...own, headers, signal }
       const response = await unlessSilent(this.#transport.send(request))
       const reader = (response.body as ReadableStream<Uint8Array>).getReader()
       for (;;) {

@@ -3,14 +3,20 @@ import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
 import type { SharedStream, Watch } from './shared-stream.js'
 import { encodeOrRefuse } from './transport.js'
 
-/** Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result. */
+/**
+ * Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result.
+ *
+ * @param createOwnStream replaces the shared stream if the class offers none
+ */
 export function watchQuery(
-  stream: SharedStream,
+  shared: SharedStream,
+  createOwnStream: (args: readonly unknown[]) => SharedStream,
   method: string,
   args: readonly unknown[],
   { signal, lastEventId }: WatchOptions
 ): AsyncIterableIterator<WatchEvent<unknown>> {
   const watch: Watch = { method, args, lastEventId, isReset: false }
+  let stream = shared
   let isEnded = false
 
   function end(): void {
@@ -33,6 +39,10 @@ export function watchQuery(
           yielded = data
           watch.isReset = false
           yield { value: parseTaggedJson(data), isReset, id }
+        } else if (error?.code === 'UnknownMethod' && stream === shared) {
+          delete watch.error
+          stream = createOwnStream(watch.args)
+          stream.add(watch)
         } else if (error !== undefined) throw error
         else await new Promise<void>(resolve => (watch.wake = resolve))
       }

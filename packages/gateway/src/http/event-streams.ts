@@ -48,10 +48,17 @@ export class EventStreams {
     const init = this.#init
     const { head } = exchange
     // The client over fetch lists all its watches in one request. `subscribe` checks the token's scope for each of them.
-    if (head.contract !== undefined && head.path === '/' && exchange.member === undefined) {
+    if (head.contract !== undefined && head.path === '/' && head.headers['instar-method'] === undefined) {
       const queries = parseWatchedQueries((await exchange.readAll(init.limits.jsonBytesMax)).toString())
       const served = init.served()
-      this.#start(exchange, chooseVersion(served, findRequestedVersion(served, head)), queries)
+      const at = chooseVersion(served, findRequestedVersion(served, head))
+      // This request passes a proxy's rules for the paths of queries. So only a class that is made for browsers takes it.
+      const isForBrowsers = init.assets?.() !== undefined || served.facades.some(each => each.usesHeaders)
+      if (!isForBrowsers || exchange.member !== undefined)
+        throw new CallError('UnknownMethod', {
+          message: 'This class has no shared stream: watch each query at its own route.'
+        })
+      this.#start(exchange, at, queries)
       return true
     }
     const target = await deliver(init, exchange, {
@@ -63,9 +70,8 @@ export class EventStreams {
     const { method } = target
     if (method?.kind !== 'query') return false
     const args = argumentsOf(head, method, await exchange.readAll(init.limits.jsonBytesMax))
-    this.#start(exchange, target, [
-      { method: method.name, args, lastEventId: head.headers['last-event-id']?.toString() }
-    ])
+    const id = head.headers['last-event-id']?.toString()
+    this.#start(exchange, target, [{ method: method.name, args, lastEventId: id === '' ? undefined : id }])
     return true
   }
 
