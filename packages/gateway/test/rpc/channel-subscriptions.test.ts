@@ -1,5 +1,5 @@
 import { CallError } from '@instar/core'
-import { Channel, createTransportPair, Watcher, type EncodedEvent, type Hello, type WatchedCall } from '@instar/rpc'
+import { Channel, createTransportPair, Watcher, type EncodedEvent, type WatchedCall } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Identified } from '../../src/access/access.js'
 import { ChannelSubscriptions } from '../../src/rpc/channel-subscriptions.js'
@@ -12,7 +12,7 @@ class Link {
   readonly watcher = new Watcher({
     reach: async () => ({
       channel: this.channel.open ? this.channel : (this.channel = this.#connect()),
-      hello: { instar: this.instar } as Hello
+      hello: { instar: this.instar }
     }),
     chainIdAt: () => undefined
   })

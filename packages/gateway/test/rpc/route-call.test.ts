@@ -29,11 +29,7 @@ const routes: Routes = {
 
 function answer(version: number, fields: { className?: string; chainId?: string } = {}, table = routes): string {
   const className = version < 6 ? 'int-set' : 'colour-set'
-  const routing = routeCall(
-    { version, className, method: 'size', seq: 0, doneBelow: 0, remainingMs: 100, ...fields },
-    table,
-    200
-  )
+  const routing = routeCall({ version, className, ...fields }, table, 200)
   if ('revision' in routing) return `revision ${routing.revision}`
   const { code, detail } = routing.refusal
   // In all these cases the call is refused before any code runs, and the error lists the served versions (R3).

@@ -24,6 +24,7 @@ function connect(handlers: Partial<Handlers>) {
       built: note,
       building: note,
       broken: note,
+      stale: note,
       simulationFailed: note,
       unreadable: note,
       timers: note,

@@ -13,6 +13,13 @@ interface RangeReaders {
   readonly ids: Set<number>
 }
 
+/** The package's own types do not resolve with Node's rules for modules. */
+interface RangeTree {
+  insert(bounds: [ByteKey, ByteKey], readers: RangeReaders): void
+  remove(bounds: [ByteKey, ByteKey], readers: RangeReaders): void
+  search(bounds: [ByteKey, ByteKey]): RangeReaders[]
+}
+
 /** The approximate memory of an entry, without its keys. */
 const entryBytes = 256
 /** One run may take this part of the index. */
@@ -24,7 +31,7 @@ export class ReadIndex {
   readonly #runs = new Map<number, StateReads>()
   readonly #byKey = new Map<ByteKey, Set<number>>()
   readonly #byRange = new Map<string, RangeReaders>()
-  readonly #tree = new IntervalTree<RangeReaders>()
+  readonly #tree = new (IntervalTree as new () => RangeTree)()
   #bytes = 0
 
   /** @param bytesMax bounds the memory. A run whose reads do not fit counts as a reader of all keys. */

@@ -48,9 +48,11 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
     }
     /** Has each value, `{ reset: value }` for a reset, and the code of an error. */
     const seen: unknown[] = []
-    let changed = Promise.withResolvers<void>()
+    let changed = Promise.withResolvers<undefined>()
     let readCount = 0
-    const subscription = subscriptions.subscribe(request, () => void (isSlow ?? watcher.take()))
+    const subscription = subscriptions.subscribe(request, () => {
+      if (isSlow !== true) watcher.take()
+    })
     const watcher = {
       seen,
       lastEventId: '',
@@ -67,7 +69,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
           watcher.lastEventId = delivery.result.id
           seen.push(delivery.isReset ? { reset: value } : value)
         }
-        changed.resolve()
+        changed.resolve(undefined)
         changed = Promise.withResolvers()
       },
       async next(): Promise<unknown> {
@@ -81,7 +83,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
   return {
     ...{ subscriptions, record, used, watch },
     setRoute: (version: number, route: Partial<VersionRoute>) => Object.assign(entries[version - 1] ?? {}, route),
-    tick(): void {
+    tick: (): void => {
       monoMs += 1000
       vi.advanceTimersByTime(1000)
     }
