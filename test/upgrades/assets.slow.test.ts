@@ -35,7 +35,7 @@ test('each open tab gets the scripts of its own release, until that release is h
     'package.json': '{}'
   })
   const [[peer], browser] = await Promise.all([author.start('--class one/board.ts', 1), launchChromium()])
-  const address = new URL(peer.httpUrl!)
+  const address = new URL(peer.httpUrl)
   const profile = await browser.newContext()
   const tabs: Page[] = []
   async function openTab(path: string): Promise<void> {
@@ -43,7 +43,7 @@ test('each open tab gets the scripts of its own release, until that release is h
     await tab.goto(address.origin + path)
     tabs.push(tab)
   }
-  const runs = (version: number) => peer.until(`runs version ${version}`, ({ running }) => running?.version === version)
+  const runs = (version: number) => peer.until(`runs version ${version}`, ({ running }) => running.version === version)
   await openTab('/')
 
   await writeFile(author.path('one/public/chart.js'), "export default 'patched'")

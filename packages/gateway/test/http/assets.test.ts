@@ -18,6 +18,7 @@ const methods = [
 ] as const
 const serving: Served = {
   running: 1,
+  contractIdOf: () => undefined,
   routes: {
     entries: [{ version: 1, revision: 1, className: 'Board', chainId: '', state: 'served' }],
     served: [1, 1],
