@@ -52,9 +52,19 @@ export async function withAssets({ entry, files }: BuiltBundle, init: AssetsInit
         'there is no such folder; build the page first, or correct `assets`, which is relative to the file that calls defineClass'
       )
     const root = realpathSync(folder)
-    if (isInside(root, base) || isInside(root, resolve(base, init.definedIn ?? '')))
+    const classFile = resolve(base, init.definedIn ?? resolve(init.entry))
+    if (isInside(root, base) || isInside(root, classFile))
       throw new Error("the folder contains the service's own code; move the page to a folder of its own")
-    const { id, assets } = await buildAssets(root, init)
+    const imported = new Set<string>()
+    const onSource = (path: string): void => {
+      imported.add(path)
+      init.onSource?.(path)
+    }
+    const { id, assets } = await buildAssets(root, { ...init, onSource })
+    if (imported.has(classFile))
+      throw new Error(
+        `the page imports ${relative(base, classFile)}, so each visitor could read the class; move the contract to a file of its own`
+      )
     const listed = assets.map(([path, bytes]) => ({ path, bytes, sha256: sha256(bytes) }))
     const index: AssetIndex = {
       id,

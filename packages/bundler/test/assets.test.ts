@@ -91,6 +91,7 @@ test.for<[string, ...Parameters<typeof pack>]>([
   ['there is no such folder', {}],
   ['has no files to serve', { '.gitkeep': '' }],
   ["contains the service's own code", {}, undefined, '.'],
+  ['each visitor could read the class', { ...page, 'app.tsx': "import '../board.ts'" }],
   ['lies outside of the project', { '../../other/a': '' }, undefined, '../other'],
   ['a/.env.local probably holds secrets', { 'a/.env.local': '' }],
   ['tls.pem probably holds secrets', { 'tls.pem': `-----BEGIN EC PRIVATE KEY-----\n${'A'.repeat(64)}` }],

@@ -11,7 +11,7 @@ async function start(run: Parameters<typeof startWebClass>[0], { headers = true,
   const entries = [{ version: 1, revision: 1, className: 'Site', chainId: '', state: 'served' }] as const
   const started = await startListener({
     settings: { public: isPublic, origins: [friend] },
-    serving: { running: 1, routes: { entries, served: [1, 1], newest: 1 }, facades },
+    serving: { running: 1, routes: { entries, served: [1, 1], newest: 1 }, facades, contractIdOf: () => undefined },
     router: (caller, header, body) => call({ ...header, caller }, body)
   })
   // Without a program's port, all requests go to the host.
