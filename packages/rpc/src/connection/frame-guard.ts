@@ -1,6 +1,7 @@
 import { TokenBucket } from '@instar/core'
 import type { MessageStream, Stream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
+import { handOverBuffer } from '../frame/free-buffers.js'
 import { connectionLimits, relayProtocols } from './limits.js'
 import { filterInboundData } from './private-fields.js'
 
@@ -59,6 +60,8 @@ export function boundStreams<T extends StreamMuxer>(muxer: T): T {
 /**
  * Creates a function that checks the received bytes in order. It returns a description of the first fault, or undefined. Do not call it
  * again after a fault.
+ *
+ * If a piece ends with its only body, the function hands it over to the reader of that stream. Yamux has read the headers before then.
  */
 export function createFrameInspector(
   now: () => number
@@ -83,11 +86,13 @@ export function createFrameInspector(
   }
 
   function read(piece: Uint8Array): string | undefined {
+    let bodies = 0
     for (let at = 0; at < piece.byteLength;) {
       if (body > 0) {
         const skipped = Math.min(body, piece.byteLength - at)
         body -= skipped
         at += skipped
+        if (++bodies === 1 && at === piece.byteLength) handOverBuffer(piece)
         continue
       }
       const part = Math.min(headerBytes - filled, piece.byteLength - at)

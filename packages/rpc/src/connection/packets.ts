@@ -1,4 +1,5 @@
 import type { MessageStream } from '@libp2p/interface'
+import { freeBuffer, isFreeable } from '../frame/free-buffers.js'
 import { replacePacketDecoder, socketOf, wrapSend } from './private-fields.js'
 
 type Pieces = Uint8Array | Iterable<Uint8Array>
@@ -6,6 +7,7 @@ type Pieces = Uint8Array | Iterable<Uint8Array>
 /**
  * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one piece is returned as a view, not copied.
  * A packet of 16 KiB or more is valid only until the generator resumes. Noise has decrypted it into a new buffer by then.
+ * The decoder owns the pieces, and frees the large ones.
  */
 export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array> {
   /** The first byte of a length field whose second byte has not arrived yet. */
@@ -15,17 +17,20 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
   let filled = 0
 
   function* cut(piece: Uint8Array): Generator<Uint8Array> {
+    const willFree = isFreeable(piece)
     let at = 0
     while (at < piece.byteLength) {
       if (held === undefined) {
         if (high === undefined && piece.byteLength - at === 1) {
           high = piece[at]
-          return
+          break
         }
         const length = ((high ?? piece[at++] ?? 0) << 8) | (piece[at++] ?? 0)
         high = undefined
-        if (length <= piece.byteLength - at) {
-          if (length > 0) yield piece.subarray(at, at + length)
+        if (length === 0) continue
+        // Noise may decrypt a short packet in place, so that packet must outlive the piece.
+        if (length <= piece.byteLength - at && (length >= lentBytesMin || !willFree)) {
+          yield piece.subarray(at, at + length)
           at += length
           continue
         }
@@ -43,6 +48,7 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
         if (whole.byteLength >= lentBytesMin) spare = whole.buffer
       }
     }
+    if (willFree) freeBuffer(piece)
   }
 
   return function* (pieces) {
@@ -74,7 +80,7 @@ export function readByPackets(secured: MessageStream): MessageStream {
 /**
  * Makes the connection send each message with one system call. By default, the TCP transport writes the length, data and tag of a Noise
  * packet separately, which takes three to five system calls. This function copies small messages into one buffer, and sends large messages
- * with one vectored write.
+ * with one vectored write. It frees their encrypted bytes if the kernel has taken all of them.
  */
 export function combineWrites(connection: MessageStream): MessageStream {
   const socket = socketOf(connection)
@@ -86,6 +92,8 @@ export function combineWrites(connection: MessageStream): MessageStream {
       return send(data)
     } finally {
       socket.uncork()
+      const isWritten = socket.writableLength === 0 && connection.writeBufferLength === 0
+      if (isWritten) for (const piece of data) if (isFreeable(piece)) freeBuffer(piece)
     }
   })
 }

@@ -1,3 +1,5 @@
+import { freeBuffer, takeOverBuffer } from './free-buffers.js'
+
 /**
  * A frame is `u32be length of the rest | u8 kind | u32be id | payload`. An answer has the `id` of its request. Each end numbers its own requests.
  */
@@ -93,7 +95,7 @@ export class FrameDecoder {
    * Takes received bytes and calls `onFrame` for each complete frame. On malformed input, returns a fault and ignores further bytes.
    *
    * A forged length field cannot force a large allocation: the buffer grows to at most 128 KiB or twice the bytes received for the frame,
-   * whichever is larger.
+   * whichever is larger. A piece that was handed over (`handOverBuffer`) may be empty afterwards.
    */
   push(chunk: Chunk): ProtocolFault | undefined {
     if (this.#fault !== undefined) return this.#fault
@@ -173,16 +175,20 @@ export class FrameDecoder {
   }
 
   #pushPiece(piece: Uint8Array): void {
+    let mayFree = takeOverBuffer(piece)
     let at = this.#filled > 0 ? this.#complete(piece) : 0
     while (!this.#hasFailed() && at < piece.byteLength) {
       const total = this.#frameBytes(piece, at, piece.byteLength)
       if (total === undefined || at + total > piece.byteLength) {
         if (!this.#hasFailed()) this.#keep(piece, at, piece.byteLength, total)
-        return
+        break
       }
+      // The frame's payload is a view of the piece.
+      mayFree = false
       this.#emit(piece, at, total)
       at += total
     }
+    if (mayFree) freeBuffer(piece)
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { handOverBuffer } from '../frame/free-buffers.js'
 import { maybeCollectBuffers } from './buffer-garbage.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
@@ -22,8 +23,9 @@ export class SocketTransport implements FrameTransport {
     this.#socket.on('end', () => this.#end())
     this.#socket.on('close', () => this.#end())
     this.#socket.on('data', (chunk: Uint8Array) => {
-      this.#events?.data(chunk)
       maybeCollectBuffers(chunk.byteLength)
+      handOverBuffer(chunk)
+      this.#events?.data(chunk)
     })
     if (this.#socket.destroyed) queueMicrotask(() => this.#end())
   }
