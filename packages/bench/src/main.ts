@@ -15,11 +15,13 @@ import { rosterSuite } from './roster/suite.js'
 import { rpcSuite } from './rpc/suite.js'
 import { spreadSuite } from './spread/suite.js'
 import { switchSuite } from './switch/suite.js'
+import { watchSuite } from './watch/suite.js'
 import type { Suite } from './suite.js'
 
 const suites: readonly Suite[] = [
   rpcSuite,
   httpSuite,
+  watchSuite,
   peerSuite,
   spreadSuite,
   fleetSuite,

@@ -1,0 +1,175 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { connect } from '@instar/client'
+import { createLocalNetwork } from '@instar/local-network'
+import { fixture } from '../fixture.js'
+import { rooms } from '../fixtures/rooms.js'
+import { measureCases } from '../measurement/cases.js'
+import { drive } from '../measurement/drive.js'
+import { loadUnits } from '../measurement/load.js'
+import { compare } from '../measurement/measurement.js'
+import { memoryMB, totalCpuTimeMs } from '../processes/usage.js'
+import { Worker } from '../processes/worker.js'
+import type { Suite, SuiteContext } from '../suite.js'
+import { Subscribers } from './subscribers.js'
+
+interface CaseContext extends SuiteContext {
+  /** Registers a function that runs after the case. */
+  readonly defer: (stop: () => unknown) => void
+  readonly caseOf: (subject: string) => string
+}
+
+const sharingCount = 1000
+const distinctCount = 5000
+const textBytes = 100
+const plainName = 'plain Node'
+const noneName = 'no subscriptions'
+/** V8 optimizes code after a number of calls, however long they take. */
+const warmUpCommands = { full: 30_000, quick: 3000 }
+
+const cases = {
+  [`events, ${sharingCount} subscribers`]: measureEvents,
+  'commands, 64 in flight': measureCommands,
+  idle: measureIdle
+}
+
+/** Measures what subscriptions cost a peer and its host. Linux only. */
+export const watchSuite: Suite = {
+  name: 'watch',
+  summary: 'events compared with a plain Node server, and the cost of subscriptions that no write touches',
+  async run(context) {
+    for (const [name, measure] of Object.entries(cases)) {
+      if (context.only?.test(name) === false) continue
+      const stops: Array<() => unknown> = []
+      const caseOf = (subject: string): string => `${name}: ${subject}`
+      try {
+        context.progress(`${name}: starting`)
+        await measure({ ...context, only: undefined, caseOf, defer: stop => void stops.unshift(stop) })
+      } finally {
+        for (const stop of stops) await stop()
+      }
+    }
+  }
+}
+
+async function measureEvents(context: CaseContext): Promise<void> {
+  const { quick, runs: rounds = quick ? 3 : 5, caseOf, report } = context
+  const writes = quick ? 10 : 50
+  const plain = new Worker<'listen', string>(new URL('./plain-server/main.js', import.meta.url), context.signal)
+  context.defer(() => plain.end())
+  const servers = [
+    { name: plainName, pid: plain.pid, url: await plain.ask('listen') },
+    { name: 'Instar', ...(await startPeer(context)) }
+  ]
+  const subjects = []
+  for (const server of servers) {
+    const urls = Array.from({ length: sharingCount }, () => `${server.url}/get?args=[0]`)
+    subjects.push({ ...server, subscribers: await subscribe(context, urls) })
+  }
+  const samples = await measureCases(context, {
+    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    async measure({ pid, url, subscribers }) {
+      const [beforeMs, startMs] = [totalCpuTimeMs(pid), performance.now()]
+      // Each write waits for the events of the previous one. Otherwise the peer would skip results, and do less work.
+      for (let i = 0; i < writes; i++) {
+        const text = `${i}`.padEnd(textBytes, 'x')
+        await subscribers.expectEvent(text, () => post(`${url}/put`, [0, text]))
+      }
+      const cpu = ((totalCpuTimeMs(pid) - beforeMs) * 1000) / (writes * sharingCount)
+      return { cpu, delivery: (performance.now() - startMs) / writes }
+    }
+  })
+  const units = { cpu: 'µs', delivery: 'ms' }
+  compare({ suite: 'watch', samples, units, baselines: [plainName], caseOf }).forEach(report)
+}
+
+async function measureCommands(context: CaseContext): Promise<void> {
+  const { quick, runs: rounds = quick ? 3 : 9, caseOf, report } = context
+  const subjects = await startPair(context)
+  const samples = await measureCases(context, {
+    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    async measure({ pid, writeUnwatched }, isWarmUp) {
+      const echo = (bytes: Uint8Array) => writeUnwatched().then(() => bytes)
+      // A whole second includes the peer's periodic work for its subscriptions.
+      const run = () =>
+        drive({ echo, load: { bytes: 0, inFlight: 64 }, durationMs: 1000, now: () => performance.now() })
+      for (let made = 0; isWarmUp && made < warmUpCommands[quick ? 'quick' : 'full']; made += (await run()).calls)
+        context.signal.throwIfAborted()
+      const beforeMs = totalCpuTimeMs(pid)
+      const sample = await run()
+      return { ...sample, cpu: ((totalCpuTimeMs(pid) - beforeMs) * 1000) / sample.calls }
+    }
+  })
+  for (const subject of subjects) await subject.assertWatching()
+  compare({ suite: 'watch', samples, units: loadUnits, baselines: [noneName], caseOf }).forEach(report)
+}
+
+async function measureIdle(context: CaseContext): Promise<void> {
+  const { quick, caseOf, signal, report } = context
+  const subjects = await startPair(context)
+  const seconds = quick ? 15 : 60
+  context.progress(`idle: waiting for ${2 * seconds} s`)
+  // After a start, V8 collects garbage a few times to shrink the heap.
+  await sleep(seconds * 1000, undefined, { signal })
+  const measured = subjects.map(async ({ name, pid }) => {
+    const beforeMs = totalCpuTimeMs(pid)
+    await sleep(seconds * 1000, undefined, { signal })
+    return [name, [{ 'idle cpu': (totalCpuTimeMs(pid) - beforeMs) / seconds, memory: memoryMB(pid) }]] as const
+  })
+  const samples = new Map(await Promise.all(measured))
+  for (const subject of subjects) await subject.assertWatching()
+  const units = { 'idle cpu': 'ms/s', memory: 'MB' }
+  compare({ suite: 'watch', samples, units, baselines: [noneName], caseOf }).forEach(report)
+}
+
+async function startPair(context: CaseContext) {
+  return [
+    { name: noneName, ...(await startWatchedPeer(context, 0)) },
+    { name: `${distinctCount} subscriptions`, ...(await startWatchedPeer(context, distinctCount)) }
+  ]
+}
+
+/** The subscribers watch the even rooms, and the commands write the odd rooms. So each written key lies between watched ones. */
+async function startWatchedPeer(context: CaseContext, count: number) {
+  const { pid, url, id, network } = await startPeer(context)
+  const client = await connect({ ticket: await network.clientTicket() })
+  context.defer(() => client.close())
+  const object = client.object(rooms, id, { version: 1 })
+  const urls = Array.from({ length: count }, (_, i) => `${url}/${i % 2 === 0 ? 'get' : 'list'}?args=[${2 * i}]`)
+  const subscribers = await subscribe(context, urls)
+  const text = 'x'.repeat(textBytes)
+  let writes = 0
+  async function writeWatched(): Promise<void> {
+    for (let at = 0; at < count && !context.signal.aborted; at += 100)
+      await Promise.all(Array.from({ length: 100 }, (_, i) => object.put(2 * (at + i), text)))
+  }
+  return {
+    pid,
+    writeUnwatched: () => object.put(2 * (writes++ % distinctCount) + 1, text),
+    /** Proves that all subscriptions were open during the measurement. */
+    assertWatching: () => subscribers.expectEvent(text, writeWatched)
+  }
+}
+
+async function startPeer({ defer, signal }: CaseContext) {
+  signal.throwIfAborted()
+  const network = await createLocalNetwork({ classes: [fixture('rooms')], durability: 'os' })
+  defer(() => network.stop())
+  const peer = network.addPeer('rooms')
+  await peer.start({ words: ['--http', '0'] })
+  await peer.until('serves its class', ({ served }) => served !== undefined)
+  return { network, id: peer.id, pid: peer.pid ?? 0, url: peer.httpUrl }
+}
+
+async function subscribe({ defer, signal }: CaseContext, urls: readonly string[]): Promise<Subscribers> {
+  const subscribers = new Subscribers(signal)
+  defer(() => subscribers.close())
+  await subscribers.open(urls)
+  return subscribers
+}
+
+async function post(url: string, args: readonly unknown[]): Promise<void> {
+  const headers = { 'content-type': 'application/json' }
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(args) })
+  const text = await response.text()
+  if (!response.ok) throw new Error(`${url} has answered with status ${response.status}: ${text}`)
+}
