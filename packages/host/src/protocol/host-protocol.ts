@@ -180,6 +180,8 @@ export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
   pendingMax: 20_000,
   queuedBytesMax: 128 * 1024 * 1024,
   servingBytesMax: 128 * 1024 * 1024,
+  // No other stream shares this socket, and each write wakes the other process.
+  sendBytes: 1024 * 1024,
   keepaliveMs: 0,
   silenceMs: 0,
   stallMs: 0

@@ -6,6 +6,7 @@ export const bareChannelLimits = {
   pendingMax: 20_000,
   queuedBytesMax: 128 * 1024 * 1024,
   servingBytesMax: 128 * 1024 * 1024,
+  sendBytes: 1024 * 1024,
   keepaliveMs: 0,
   silenceMs: 0,
   stallMs: 0
