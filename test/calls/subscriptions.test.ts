@@ -212,15 +212,17 @@ describe('a subscription', () => {
     expect(await watch('get', ['a'], { lastEventId: a.lastEventId }).next()).toBe('')
   })
 
-  it('waits for a version that is taken back, and gets a reset when that returns without its data', async () => {
+  it('ends with NotYet when its version is taken back, and the retry gets a reset when that returns without its data', async () => {
     const { watch, object, switchBy } = await serve([twins.v1, twins.v2()])
     await object.introduce(2)
     await object.at(2, twins.colours).paint(1, 'red')
     const colour = watch('colourOf', [1], { version: 2 })
     expect(await colour.next()).toBe('red')
     await switchBy(object.withdraw(2))
+    expect(await colour.next()).toBe('NotYet')
     await switchBy(object.introduce(2))
-    expect(await colour.next()).toEqual({ reset: 'blue' })
+    const retry = watch('colourOf', [1], { version: 2, lastEventId: colour.lastEventId })
+    expect(await retry.next()).toEqual({ reset: 'blue' })
   })
 
   it('outlasts a bug on trial, and ends at a bug in committed code without quoting another caller', async () => {

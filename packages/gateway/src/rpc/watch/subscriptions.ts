@@ -235,6 +235,8 @@ export class Subscriptions {
 /** Whether a subscription waits for the end of an error. `UnknownVersion` comes from a host that has dropped a version before its route. */
 function isTransient({ code, detail }: CallError): boolean {
   if (code === 'MethodBanned' || code === 'Failed') return false
+  // A version that is rolled back may never return. Clients retry after `NotYet`, and can show that their result is stale.
+  if (code === 'NotYet') return false
   return (
     isRetryable(code) || code === 'DeadlineExceeded' || code === 'UnknownVersion' || detail.retryAfterMs !== undefined
   )
