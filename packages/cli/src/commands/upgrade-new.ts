@@ -137,9 +137,12 @@ const tsconfig = {
     allowImportingTsExtensions: true,
     erasableSyntaxOnly: true,
     verbatimModuleSyntax: true,
+    // A page can import a stylesheet, which has no types.
+    noUncheckedSideEffectImports: false,
     skipLibCheck: true
   },
-  include: ['*.ts']
+  // No class imports the scripts of its page.
+  include: ['*.ts', '**/public/**/*.ts']
 }
 
 const gitignore = `node_modules/
