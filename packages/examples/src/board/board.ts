@@ -1,0 +1,79 @@
+import { Failed, timerCaller } from '@instar/simulator-runtime'
+import { Accounts } from './accounts.ts'
+import type { BoardContract, Edit, Row } from './contract.ts'
+
+/** A list of tasks. Each peer has a whole copy, and sends its edits to the other peers. */
+export abstract class Board<Task> extends Accounts {
+  protected abstract readonly contract: BoardContract<Task>
+
+  /** Returns all data of the page. A visitor without a login gets no tasks. */
+  async view(): Promise<{ user: string | null; rows: Array<Row<Task>> }> {
+    const user = await this.findUser()
+    const edits = user === null ? [] : await this.#edits().values().all()
+    return { user, rows: edits.flatMap(({ id, task, editor }) => (task === null ? [] : { id, task, editor })) }
+  }
+
+  async add(task: Task): Promise<string> {
+    // The state is ordered by key, so the oldest task comes first.
+    const id = `${this.ctx.now()}-${this.ctx.randomUUID()}`
+    await this.update(id, task)
+    return id
+  }
+
+  async update(id: string, task: Task | null): Promise<void> {
+    const editor = await this.findUser()
+    if (editor === null) throw new Failed('Log in first.')
+    // An edit must be later than the edit that it replaces, even if this peer's clock is behind.
+    const previous = await this.#edits().get(id)
+    const timeMs = Math.max(this.ctx.now(), (previous?.timeMs ?? 0) + 1)
+    const edit = { id, task, editor, timeMs, peer: this.ctx.id }
+    await this.#edits().put(id, edit)
+    for (const peer of this.#otherPeers()) this.ctx.after(peer, this.contract).merge([edit])
+  }
+
+  remove(id: string): Promise<void> {
+    return this.update(id, null)
+  }
+
+  /** Keeps the latest edit of each task. So all peers reach the same list, in whatever order the edits arrive. */
+  async merge(edits: Array<Edit<Task>>): Promise<void> {
+    this.#assertPeer()
+    for (const edit of edits) {
+      const stored = await this.#edits().get(edit.id)
+      if (stored === undefined || isLater(edit, stored)) await this.#edits().put(edit.id, edit)
+    }
+  }
+
+  /** Returns all edits. As a command, it waits for a running `update`, which may not know the new member yet. */
+  dump(): Promise<Array<Edit<Task>>> {
+    this.#assertPeer()
+    return this.#edits().values().all()
+  }
+
+  /** Fetches the edits of all other peers. Instar runs this flow when the members change, and retries it after an error. */
+  async catchUp(): Promise<void> {
+    this.#assertPeer()
+    const { ctx, contract } = this
+    const copyFrom = async (peer: string) => ctx.self(contract).merge(await ctx.peer(peer, contract).dump())
+    const results = await Promise.allSettled(this.#otherPeers().map(copyFrom))
+    if (results.some(({ status }) => status === 'rejected')) throw new Failed('A peer has not sent its tasks yet.')
+  }
+
+  /** A browser can reach every method of the contract. */
+  #assertPeer(): void {
+    const allowed = [timerCaller, this.ctx.id, ...this.#otherPeers()]
+    if (!allowed.includes(this.ctx.caller)) throw new Failed('Only peers may call this method.')
+  }
+
+  #otherPeers(): string[] {
+    return this.ctx.members(this.contract).flatMap(({ id }) => (id === this.ctx.id ? [] : id))
+  }
+
+  #edits() {
+    return this.ctx.state.sublevel<string, Edit<Task>>('edits')
+  }
+}
+
+function isLater(a: Edit<unknown>, b: Edit<unknown>): boolean {
+  return a.timeMs === b.timeMs ? a.peer > b.peer : a.timeMs > b.timeMs
+}

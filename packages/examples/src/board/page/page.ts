@@ -1,0 +1,86 @@
+// The parts of the page that both versions share: the login, the form for a new task, and the messages.
+import { CallError, type ClientOf } from '@instar/client/fetch'
+import type { BoardContract, Row } from '../contract.ts'
+import './style.css'
+
+interface Layout<Task> {
+  readonly createTask: (text: string) => Task
+  readonly render: (rows: Array<Row<Task>>) => HTMLElement
+}
+
+const find = (id: string) => document.getElementById(id) as HTMLElement
+const field = (id: string) => (find(id) as HTMLInputElement).value
+
+/** Connects the forms, and renders the tasks after each change. Returns when the peer ends the subscription. */
+export async function runPage<Task>(board: ClientOf<BoardContract<Task>>, layout: Layout<Task>): Promise<void> {
+  onSubmit('login', button => board[button === 'sign-up' ? 'signUp' : 'logIn'](field('name'), field('password')))
+  onSubmit('add', () => board.add(layout.createTask(field('text'))))
+  find('log-out').onclick = () => attempt(board.logOut())
+  try {
+    for await (const { value } of board.view.watch()) show(value.user, layout.render(value.rows))
+  } catch (error) {
+    console.error(error)
+    offerReload('This page gets no more updates.')
+  }
+}
+
+/** Shows a notice while the client reconnects. */
+export function showConnection(error: CallError | undefined): void {
+  if (error === undefined) find('connection').replaceChildren()
+  else if (error.code === 'NotYet') offerReload('This version is not available right now.')
+  else find('connection').replaceChildren('Reconnecting…')
+}
+
+/** Waits for a call, and shows its error. Returns whether the call has succeeded. */
+export async function attempt(call: Promise<unknown>): Promise<boolean> {
+  find('error').textContent = ''
+  try {
+    await call
+    return true
+  } catch (error) {
+    if (!(error instanceof CallError)) throw error
+    const { reason = '', executed } = error.detail
+    const outcome = executed === 'no' ? 'Your change was not saved.' : 'Your change may not have been saved.'
+    find('error').textContent = error.code === 'Failed' ? reason : outcome
+    return false
+  }
+}
+
+/** Creates an element. A child that is a string becomes text, and never HTML. */
+export function element<Tag extends keyof HTMLElementTagNameMap>(
+  tag: Tag,
+  properties: Partial<HTMLElementTagNameMap[Tag]>,
+  ...children: Array<Node | string>
+): HTMLElement {
+  const created = Object.assign(document.createElement(tag), properties)
+  created.append(...children)
+  return created
+}
+
+function show(user: string | null, tasks: HTMLElement): void {
+  find('login').hidden = user !== null
+  find('app').hidden = find('log-out').hidden = user === null
+  find('log-out').textContent = `Log out ${user ?? ''}`
+  // Each control has a lasting id, so the keyboard's focus survives an update.
+  const focused = document.activeElement?.id ?? ''
+  find('tasks').replaceChildren(tasks)
+  document.getElementById(focused)?.focus({ preventScroll: true })
+}
+
+function offerReload(reason: string): void {
+  // Each failed attempt to reconnect comes here, and must not take the focus from the link.
+  if (find('connection').textContent.startsWith(reason)) return
+  find('connection').replaceChildren(`${reason} `, element('a', { href: '/' }, 'Open the current version'))
+}
+
+/** A form sends one call at a time, and keeps its text if the call fails. */
+function onSubmit(id: string, send: (button: string | undefined) => Promise<unknown>): void {
+  const form = find(id) as HTMLFormElement
+  form.onsubmit = async event => {
+    event.preventDefault()
+    if (form.ariaBusy === 'true') return
+    form.ariaBusy = 'true'
+    if (await attempt(send(event.submitter?.id))) form.reset()
+    form.ariaBusy = 'false'
+  }
+}

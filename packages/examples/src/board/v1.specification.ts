@@ -1,0 +1,15 @@
+// `instar upgrade check` begins each history with these calls, and keeps their cookie.
+import { defineCalls } from '@instar/check'
+import { contract } from './v1/contract.ts'
+
+export default defineCalls(contract, {
+  async opening(board) {
+    await board.signUp('Ada', 'correct horse')
+    await board.add({ text: 'Book a room', active: true, done: false })
+  },
+  // Random calls can log out, so they must also be able to log in again.
+  arguments: {
+    signUp: fc => fc.tuple(fc.constantFrom('Ada', 'Ben'), fc.constant('correct horse')),
+    logIn: fc => fc.tuple(fc.constantFrom('Ada', 'Ben'), fc.constant('correct horse'))
+  }
+})
