@@ -3,6 +3,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
+import { freePort } from '../fixtures/free-port.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { Author, quickly } from '../fixtures/releases.js'
 import { commandsOf, type Terminal } from '../fixtures/terminal.js'
@@ -59,35 +60,43 @@ test('the example of the packed peer joins a network, upgrades, answers and stop
   expect(requests).toEqual([])
 })
 
-/** Tries the faulty patch again, under the calls of the example client. */
+/** Releases a faulty patch of the chat service, under the calls of the example client. */
 const withClient = `\`\`\`console
+$ cp "$CLONE"/packages/examples/src/chat/service/*.ts .
+$ rm -r .instar .instar-keys upgrade
+$ instar network create --class rooms.ts --no-passphrase
+$ instar peer start --listen /ip4/127.0.0.1/tcp/0
+Press Ctrl-C to stop…
+$ instar release threads.ts --probation 1s --stable 1s
 $ instar service token create users --ticket --keys .instar-keys > ../users.ticket
-$ instar resume --local 3
+$ instar release readable-links.ts --stable 1h --no-wait
 $ mkdir ../users && cd ../users
 $ echo '{ "type": "module" }' > package.json
 $ npm --prefix "$CLONE" run pack client
 $ npm install ./instar-client-*.tgz zod@4
 $ cp "$CLONE"/packages/examples/src/chat/talk.ts .
-$ until instar status --data ../chat/.instar | grep -q '^runs *v3'; do sleep 1; done
+$ until instar status --data ../board/.instar | grep -q '^runs *v3'; do sleep 1; done
 $ PATH="$CLONE/node_modules/.bin:$PATH" node talk.ts ../users.ticket
 ada: … failed, … acknowledged, 0 lost
 ben: … failed, … acknowledged, 0 lost
 cleo: … failed, … acknowledged, 0 lost
-$ cd ../chat
+$ cd ../board
+$ instar why
+… threw in postToThread: URI malformed
 $ instar call readThread lobby links
 …(v2 at …)
 \`\`\``
 
 test(
-  'the chat tutorial works as written, and the packed client loses no message in a rollback',
+  'the board tutorial works as written, and the packed client loses no message in a rollback',
   { timeout },
   async () => {
     const { terminal, folder, requests } = await openTerminal()
     await terminal.run('cd "$CLONE"')
     await follow(terminal, await readFile(join(clone, 'docs/start/install.md'), 'utf8'))
     await terminal.run(`cd "${folder}"`)
-    const chat = await readFile(join(clone, 'docs/start/chat.md'), 'utf8')
-    await follow(terminal, chat.replace('$ instar peer stop\n', ''))
+    const tutorial = await readFile(join(clone, 'docs/start/board.md'), 'utf8')
+    await follow(terminal, tutorial.replaceAll(/:770\d/g, ':…').replaceAll(':8080', `:${await freePort()}`))
     await follow(terminal, withClient)
 
     const node = await oldNode(terminal)
@@ -102,7 +111,7 @@ test(
 
     // Check that the packed client includes type declarations.
     await terminal.run(
-      '../chat/node_modules/.bin/tsc talk.ts --noEmit --strict --skipLibCheck --module nodenext --lib es2023 --types node --typeRoots ../chat/node_modules/@types'
+      '../board/node_modules/.bin/tsc talk.ts --noEmit --strict --skipLibCheck --module nodenext --lib es2023 --types node --typeRoots ../board/node_modules/@types'
     )
     expect(requests).toEqual([])
   }

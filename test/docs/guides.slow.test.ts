@@ -5,7 +5,11 @@ import { root, read, guides } from './guides.js'
 
 test('the templates and the files that the guides quote run under plain Node', () => {
   const quoted = guides.flatMap(page => read(page).match(/(?<=^```ts\n\/\/ )(packages|test)\/\S+/gm) ?? [])
-  const files = [...quoted, ...globSync('packages/cli/src/skeleton/*.ts', { cwd: root })]
+  // The code of a page needs a browser.
+  const files = [
+    ...quoted.filter(file => !file.includes('/page/')),
+    ...globSync('packages/cli/src/skeleton/*.ts', { cwd: root })
+  ]
   const script = files.map(file => `await import('./${file}')`).join('\n')
   const ran = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: root, encoding: 'utf8' })
   expect(ran).toMatchObject({ status: 0, stderr: '' })

@@ -14,7 +14,7 @@ test('the index links to every page', () => {
 
 test('the README and the index lead each of three readers to the same tutorial', () => {
   const tutorialsOf = (page: string) => read(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
-  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/chat', 'start/first-network'])
+  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/board', 'start/first-network'])
   expect(tutorialsOf('docs/README.md')).toEqual(tutorialsOf('README.md'))
 })
 

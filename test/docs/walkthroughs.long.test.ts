@@ -33,8 +33,9 @@ test.for(['patch', 'twin', 'migration'])('the recipe for a %s upgrades the chat 
   await cp(join(clone, 'packages/examples/src/chat/service'), folder, { recursive: true })
   await symlink(join(clone, 'node_modules'), join(folder, 'node_modules'))
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }')
-  const [start] = /^## 3\.[\s\S]*?^## /m.exec(await read('start/chat.md'))!
+  const [start] = /^## Run the example[\s\S]*?^## /m.exec(await read('authoring/patch.md'))!
   const steps = (await read(`authoring/${recipe}.md`))
+    .replace(start, '')
     .replaceAll('instar upgrade check', '$& --histories 10')
     .replaceAll('instar release', '$& --probation 1s --stable 1s')
   expect(await follow(start + steps, folder, folder)).toMatchObject({ floor: 2 })
