@@ -164,12 +164,12 @@ export class Subscriptions {
       group.retry = setTimeout(() => this.#rerun(group), backoffMs(backoff, ++group.failures)).unref()
       return
     }
-    // An error does not show what the query has read, so it may quote the request of `first`. The other members need their own runs.
+    // An error does not show what the query has read, so it may quote the request of `first`. So the other members never get it.
     first.fail(error)
-    if (error.code !== 'OutOfContract') return this.#rerun(group)
-    // But a bug must not crash the host once for each member.
-    const message = `${group.method} has failed: the peer's operator finds the cause with instar why`
-    for (const member of group.members) member.fail(new CallError(error.code, { message }))
+    const routing = this.#runner.route(first.request)
+    const shared = 'refusal' in routing ? routing.refusal : toSharedFault(error, group.method)
+    if (shared === undefined) this.#rerun(group)
+    else for (const member of group.members) member.fail(shared)
   }
 
   /** Notices what changes without a write: access, routes and the time. */
@@ -230,6 +230,12 @@ export class Subscriptions {
   #forget(number: number): void {
     if (this.#forgotten.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#forgotten.splice(0)))
   }
+}
+
+/** Returns the error for a whole group after a bug, which must not crash the host once for each member. */
+function toSharedFault({ code }: CallError, method: string): CallError | undefined {
+  if (code !== 'OutOfContract') return undefined
+  return new CallError(code, { message: `${method} has failed: the peer's operator finds the cause with instar why` })
 }
 
 /** Whether a subscription waits for the end of an error. `UnknownVersion` comes from a host that has dropped a version before its route. */
