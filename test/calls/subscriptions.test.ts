@@ -37,6 +37,7 @@ class Notes {
   async get(key: string): Promise<string> {
     const text = (await this.ctx.state.get<string, string>(key)) ?? ''
     if (text === 'bug') throw new Error(`a bug in the call of ${this.ctx.caller}`)
+    if (text.startsWith('bug for') && text.endsWith(this.ctx.caller)) throw new Error('a bug')
     return text
   }
   newest() {
@@ -94,7 +95,7 @@ async function serve(
     forgetRuns: ids => object.host.forgetRuns(ids),
     host: {
       async call(header, args, signal) {
-        runs.push(header)
+        if (header.watchId !== undefined) runs.push(header)
         await switching
         const { className: _any, ...request } = header
         return object.host.call({ ...request, args, signal })
@@ -167,13 +168,13 @@ describe('a watched query', () => {
     ['get', ['a'], 1],
     ['mine', [], 2],
     ['dice', [], 3]
-  ])('shares the reruns of %s only between callers that it cannot tell apart', async (method, args, count) => {
+  ])('shares the runs of %s only between callers that it cannot tell apart', async (method, args, count) => {
     const { watch, put, runs } = await serve()
     const watchers = ['ada', 'ada', 'bob'].map(caller => watch(method, args, { caller }))
-    await nextOfAll(watchers)
+    expect(new Set(await nextOfAll(watchers)).size).toBe(count)
     await put('a', 'one')
     expect(new Set(await nextOfAll(watchers)).size).toBe(count)
-    expect(runs).toHaveLength(3 + count)
+    expect(runs).toHaveLength(2 * count)
   })
 })
 
@@ -240,7 +241,22 @@ describe('a subscription', () => {
     expect(both.map(each => each.message.includes('ada'))).toEqual([true, false])
   })
 
-  it('keeps only the newest result for a slow subscriber, and counts only ten reruns for the health', async () => {
+  it('outlasts a bug that concerns only another member of its group', async () => {
+    const { watch, put } = await serve()
+    const both = [watch('get', ['a']), watch('get', ['a'], { caller: 'bob' })]
+    await nextOfAll(both)
+    await put('a', 'bug for ada')
+    expect(await nextOfAll(both)).toEqual(['OutOfContract', 'bug for ada'])
+  })
+
+  it('ends without a run if its method has just crashed the host', async () => {
+    const crash = new CallError('OutOfContract', { message: 'crashed', executed: 'unknown' })
+    const { watch, subscriptions } = createSubscriptions({ host: { call: () => Promise.reject(crash) } })
+    expect(new Set(await nextOfAll([1, 2, 3].map(key => watch('get', [key]))))).toEqual(new Set(['OutOfContract']))
+    expect(subscriptions.counts()).toEqual({ open: 0, runs: 1 })
+  })
+
+  it('keeps only the newest result for a slow subscriber, and counts only ten successful reruns for the health', async () => {
     const { watch, put, runs, record } = await serve()
     const [slow, fast] = [watch('get', ['a'], { isSlow: true }), watch('get', ['a'])]
     await fast.next()
@@ -248,8 +264,10 @@ describe('a subscription', () => {
     slow.take()
     slow.take()
     expect(slow.seen).toEqual(['15'])
-    expect(runs.filter(each => each.isUnjudged !== true)).toHaveLength(2 + 10)
-    expect(record.perVersion()[1]?.calls).toBe(2)
+    await watch('get', ['a'], { lastEventId: fast.lastEventId }).next()
+    expect(runs.filter(each => each.takeJudged?.('success') ?? true)).toHaveLength(1 + 10)
+    expect(runs.at(-1)?.takeJudged?.('error')).toBe(true)
+    expect(record.perVersion()[1]?.calls).toBe(1)
   })
 
   it('checks the access before the first run, before each delivery, and while it is idle', async () => {

@@ -65,8 +65,8 @@ export type HostCallHeader = CallHeader & {
   readonly caller: string
   /** True if the peer itself makes this call, to check the health of the service (§15). */
   readonly isProbe?: true
-  /** True if the call does not count for the health of its version, like most reruns of watched queries. */
-  readonly isUnjudged?: boolean
+  /** Set for the rerun of a watched query. Returns whether this outcome counts for the version's health, and uses up its quota. */
+  readonly takeJudged?: ((outcome: 'success' | 'error') => boolean) | undefined
 }
 
 /** The core's order to probe the service. */

@@ -33,7 +33,7 @@ export interface CallFailure {
 }
 
 /** An incoming call. Without a `route`, its method is the route. */
-interface RoutedCall extends FailedCall {
+interface RoutedCall extends FailedCall, Pick<HostCallHeader, 'takeJudged'> {
   readonly route?: string
 }
 
@@ -97,16 +97,15 @@ export class HealthWatch {
   windowOf({
     revision,
     method,
-    isProbe,
-    isUnjudged
-  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe' | 'isUnjudged'>): CallWindow | undefined {
-    if (isProbe === true || isUnjudged === true || isBuiltInMethod(method)) return undefined
+    isProbe
+  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe'>): CallWindow | undefined {
+    if (isProbe === true || isBuiltInMethod(method)) return undefined
     return (revision > this.#revision ? this.#simulated.get(revision) : this.#runningAfterWait())?.incoming
   }
 
   /** Counts the answer to a call. For the error rate, an error that the contract declares is a success, and invalid input is no call. */
   answered(window: CallWindow | undefined, call: RoutedCall, elapsedMs: number, failure?: CallFailure): void {
-    if (window === undefined) return
+    if (window === undefined || !takeJudged(call, elapsedMs, failure)) return
     const { route = call.method } = call
     const routes = window === this.#running.incoming ? this.#routes : undefined
     if (failure === undefined || (failure.status ?? 400) < 400) routes?.succeeded(route, failure !== undefined)
@@ -325,4 +324,12 @@ export class CallWindow<Call = FailedCall> {
     this.#current = createCounts()
     this.#sinceMs = nowMs
   }
+}
+
+/** Returns whether an outcome counts. Of the reruns of a watched query, only some successes and some faults do. */
+function takeJudged(call: RoutedCall, elapsedMs: number, failure: CallFailure | undefined): boolean {
+  if (call.takeJudged === undefined) return true
+  return failure === undefined
+    ? call.takeJudged('success')
+    : isFaultOfCode(failure, elapsedMs) && call.takeJudged('error')
 }

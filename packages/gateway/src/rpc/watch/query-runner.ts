@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
 import { CallError, isHttpCaller, toCallError, toProvisional } from '@instar/core'
-import type { Served } from '@instar/driver'
+import type { HostCallHeader, Served } from '@instar/driver'
 import { fromEnvelope, toEnvelope } from '@instar/host'
 import type { Cancellation } from '@instar/rpc'
-import { decodeValue } from '@instar/simulator-runtime/codec'
+import { contractMethod, decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { WatchedRun } from '@instar/simulator-runtime/host'
 import { checkWatchScope } from '../../access/scope.js'
 import { routeCall, type RouterInit, type Routing } from '../router.js'
@@ -19,10 +19,14 @@ export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'r
 
 const rerunMs = 30_000
 const notYetRetryAfterMs = 200
-/** After a switch, this many reruns of each method count for the version's health. More would swamp the calls of its users. */
-const judgedRerunsMax = 10
+/**
+ * After a switch, this many reruns of each method count for the version's health. More would swamp the calls of its users. The errors are
+ * enough for a verdict, even if the peer has only idle pages.
+ */
+const judgedRerunsMax = { success: 10, error: 20 }
+const never = new AbortController().signal
 
-/** Sends the runs of watched queries to the host. A first run counts as an ordinary call, and a rerun does not. */
+/** Sends the runs of watched queries to the host. A first run counts as an ordinary call. A run after a reconnection is a rerun. */
 export class QueryRunner {
   readonly #init: QueryRunnerInit
   readonly #bootMark: string
@@ -48,7 +52,13 @@ export class QueryRunner {
     this.#judgedReruns.clear()
   }
 
-  /** Never rejects. An error has `retryAfterMs` if a rollback or an upgrade can end it. */
+  /** Resolves when the host has responded to a trivial call, even with an error. */
+  async pingHost(): Promise<void> {
+    const header = { version: 1, revision: 1, className: '', method: contractMethod, caller: '', seq: 0, doneBelow: 0 }
+    await Promise.allSettled([this.#init.host.call({ ...header, remainingMs: rerunMs }, encodeValue([]), never)])
+  }
+
+  /** Never rejects. The error of a rerun has `retryAfterMs` if a rollback or an upgrade can end it. */
   async run(number: number, request: WatchRequest, isRerun: boolean, signal: Cancellation): Promise<Run | CallError> {
     const before = this.route(request)
     const outcome =
@@ -59,9 +69,7 @@ export class QueryRunner {
             const after = this.route(request)
             if ('refusal' in after) return after.refusal
             const error = toCallError(thrown, 'the host failed: ')
-            return (before.isProvisional ?? after.isProvisional) && (isRerun || error.code === 'OutOfContract')
-              ? toProvisional(error)
-              : error
+            return (before.isProvisional ?? after.isProvisional) && isRerun ? toProvisional(error) : error
           })
     if (!isRerun)
       this.#init.record.add(request.caller, request.header, outcome instanceof CallError ? outcome.code : 'ok')
@@ -76,10 +84,10 @@ export class QueryRunner {
     const { host, plan } = this.#init
     if (plan?.()?.object.program !== undefined)
       throw new CallError('Disallowed', { message: `${className} is a program, and only a class can be watched` })
-    const header = {
+    const header: HostCallHeader = {
       ...{ version, className, method, revision, caller, seq: 0, doneBelow: 0, watchId: number },
       remainingMs: isRerun ? rerunMs : remainingMs,
-      isUnjudged: isRerun && !this.#takeJudged(`${method}/${revision}`)
+      takeJudged: isRerun ? outcome => this.#takeJudged(`${method}/${revision}`, outcome) : undefined
     }
     const response = isHttpCaller(caller)
       ? fromEnvelope(await host.call(header, toEnvelope('GET', headers, args), signal))[2]
@@ -90,10 +98,11 @@ export class QueryRunner {
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
   }
 
-  #takeJudged(route: string): boolean {
-    const count = this.#judgedReruns.get(route) ?? 0
-    this.#judgedReruns.set(route, count + 1)
-    return count < judgedRerunsMax
+  #takeJudged(route: string, outcome: 'success' | 'error'): boolean {
+    const key = `${outcome} ${route}`
+    const count = this.#judgedReruns.get(key) ?? 0
+    this.#judgedReruns.set(key, count + 1)
+    return count < judgedRerunsMax[outcome]
   }
 }
 

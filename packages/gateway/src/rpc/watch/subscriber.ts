@@ -24,11 +24,13 @@ export interface SubscriberInit {
 /** One caller's end of a subscription: its newest delivery, its access and its share of the limits. */
 export class Subscriber implements Subscription {
   readonly request: WatchRequest
+  /** Equal for the same version, method and arguments. */
+  readonly query: string
   /** The sharing key of a subscriber that shares no run. */
   readonly ownKey = randomUUID()
   readonly #init: SubscriberInit
   readonly #onReady: () => void
-  readonly #query: string
+  readonly #firstRun: number
   #next: Run | CallError | undefined
   #offered: Pick<Run, 'number' | 'digest'> | undefined
   #takenId: string | undefined
@@ -37,13 +39,15 @@ export class Subscriber implements Subscription {
   #isEnded = false
   #isClosed = false
 
-  constructor(request: WatchRequest, onReady: () => void, init: SubscriberInit) {
+  /** @param firstRun the number of the next run. An earlier run may lack the caller's own last write. */
+  constructor(request: WatchRequest, onReady: () => void, firstRun: number, init: SubscriberInit) {
     const { version, chainId, className, method } = request.header
     // The arguments can be a part of a much larger buffer.
     this.request = { ...request, args: new Uint8Array(request.args) }
     this.#init = init
+    this.#firstRun = firstRun
     this.#onReady = onReady
-    this.#query = JSON.stringify([version, chainId, className, method, hash('sha256', request.args, 'base64')])
+    this.query = JSON.stringify([version, chainId, className, method, hash('sha256', request.args, 'base64')])
     this.#takenId = request.lastEventId
   }
 
@@ -67,13 +71,13 @@ export class Subscriber implements Subscription {
     if (inputs.includes('random')) return this.ownKey
     const { caller, headers: list = [] } = this.request
     const values = headers.map(name => list.filter((_, at) => at % 2 === 1 && list[at - 1]?.toLowerCase() === name))
-    return this.#query + JSON.stringify([inputs.includes('caller') && shownCaller(caller), headers, values])
+    return this.query + JSON.stringify([inputs.includes('caller') && shownCaller(caller), headers, values])
   }
 
   /** Replaces the next delivery, unless the subscriber has this result or a newer one. */
   offer(run: Run): void {
     const before = this.#offered
-    if (this.#isEnded || run.number < (before?.number ?? 0)) return
+    if (this.#isEnded || run.number < (before?.number ?? this.#firstRun)) return
     this.#offered = { number: run.number, digest: run.digest }
     if (run.digest === before?.digest) return
     const refusal = this.#hold(run.bytes.byteLength)

@@ -13,7 +13,7 @@ export interface WatchRequest {
   readonly caller: string
   /** The name under which the limits count the subscription. */
   readonly account: string
-  /** `remainingMs` limits the wait for the first result. */
+  /** `remainingMs` is the deadline of the first run. */
   readonly header: Pick<CallHeader, 'version' | 'chainId' | 'className' | 'method' | 'remainingMs'>
   /** The array of arguments, encoded by `encodeValue`. */
   readonly args: Uint8Array

@@ -1,13 +1,13 @@
 // Keeps the subscriptions of a peer. They live here, and not in the host, so they outlast each upgrade, rollback and crash of the service.
 //
-// A new subscriber runs its query alone. The run shows which headers the query reads, and whether it reads the caller. The subscriber then
-// joins the *group* of those that the query cannot tell apart. When the host reports that a group's result is stale, the query runs once,
-// with the request of the group's first member. If that run reads other headers than before, the group is divided anew before any delivery.
+// A query runs once for a *group* of subscribers, with the request of the group's first member. The run shows which headers the query reads,
+// and whether it reads the caller. Before any delivery, the members that the query could have told apart move to other groups. New
+// subscribers of one query begin as one group. A group runs again when the host reports that its result is stale.
 
-import { backoffMs, CallError, isRetryable } from '@instar/core'
+import { backoffMs, CallError, defined, isRetryable } from '@instar/core'
 import { Quota } from '../../access/quota.js'
 import { QueryRunner, type QueryRunnerInit } from './query-runner.js'
-import { RerunQueue } from './rerun-queue.js'
+import { RunQueue } from './run-queue.js'
 import { Subscriber, type Run, type SubscriberInit } from './subscriber.js'
 import type { Subscribe } from './subscription.js'
 
@@ -30,11 +30,14 @@ const tickMs = 1000
 /** Each tick reruns this many queries that read the time, or as many as give each of them a turn within `timedTicksMax`. */
 const timedRerunsMin = 50
 const timedTicksMax = 30
-const backoff = { retryMinMs: 100, retryMaxMs: 5000 }
+const backoff = { retryMinMs: 100, retryMaxMs: 2000 }
+/** After this many retries, the subscribers get the error, so that their clients can show it. */
+const retriesMax = 20
 
 interface Group {
   readonly key: string
   readonly method: string
+  readonly account: string
   readonly members: Set<Subscriber>
   /** The number of the newest run, until its result is stale. */
   current?: number | undefined
@@ -48,10 +51,12 @@ interface Group {
 export class Subscriptions {
   readonly #init: SubscriptionsInit
   readonly #runner: QueryRunner
-  readonly #queue: RerunQueue<Group>
+  readonly #queue: RunQueue<Group>
   readonly #shared: SubscriberInit
   readonly #groups = new Map<string, Group>()
   readonly #bySubscriber = new Map<Subscriber, Group>()
+  /** The group of each query's new subscribers, until its first run begins. */
+  readonly #newcomers = new Map<string, Group>()
   readonly #byRun = new Map<number, Group>()
   /** The groups whose query reads the time, with the oldest result first. */
   readonly #timed = new Set<Group>()
@@ -63,7 +68,11 @@ export class Subscriptions {
     const limits = { ...defaultWatchLimits, ...init.watchLimits }
     this.#init = init
     this.#runner = new QueryRunner(init)
-    this.#queue = new RerunQueue(group => this.#run(group), init.now)
+    this.#queue = new RunQueue({
+      run: group => this.#run(group),
+      pingHost: () => this.#runner.pingHost(),
+      now: init.now
+    })
     this.#shared = {
       count: new Quota('subscriptions', limits.subscriptionsMax),
       memory: new Quota('results of subscriptions in memory', limits.memoryBytesMax),
@@ -73,13 +82,15 @@ export class Subscriptions {
   }
 
   readonly subscribe: Subscribe = (request, onReady) => {
-    const subscriber = new Subscriber(request, onReady, this.#shared)
+    const subscriber = new Subscriber(request, onReady, this.#runCount + 1, this.#shared)
     const refusal = subscriber.reserve()
     queueMicrotask(() => {
       if (refusal !== undefined) subscriber.fail(refusal)
       if (subscriber.isEnded) return
       this.#timer ??= setInterval(() => this.#tick(), tickMs).unref()
-      void this.#run(this.#join(subscriber, subscriber.ownKey))
+      const group = this.#join(subscriber, this.#newcomers.get(subscriber.query)?.key ?? `new ${subscriber.ownKey}`)
+      this.#newcomers.set(subscriber.query, group)
+      this.#queue.add(group)
     })
     return subscriber
   }
@@ -113,16 +124,22 @@ export class Subscriptions {
   #rerun(group: Group): void {
     this.#expire(group)
     // A run that is under way sees that it is no longer current.
-    if (group.running === undefined && group.members.size > 0) this.#queue.add(group.method, group)
+    if (group.running === undefined && group.members.size > 0) this.#queue.add(group)
   }
 
   async #run(group: Group): Promise<void> {
     const [first] = group.members
     if (first === undefined) return
     const number = ++this.#runCount
+    this.#closeToNewcomers(group, first)
     this.#setCurrent(group, number)
     group.running = new AbortController()
-    const outcome = await this.#runner.run(number, first.request, first.hasResult, group.running.signal)
+    const outcome = await this.#runner.run(
+      number,
+      first.request,
+      first.hasResult || first.request.lastEventId !== undefined,
+      group.running.signal
+    )
     group.running = undefined
     const isStale = group.current !== number
     if (outcome instanceof CallError) this.#handleError(group, first, outcome)
@@ -152,24 +169,35 @@ export class Subscriptions {
       this.#setCurrent(alike, run.number)
       return this.#deliver(alike, run, isStale)
     }
-    // The group keeps no result, so members that have missed a newer one need another run.
+    // The group keeps no result, so members that may have missed a newer one need another run.
     const { number, digest } = alike.delivered ?? run
-    if (number > run.number && digest !== run.digest) this.#rerun(alike)
+    if (isStale || (number > run.number && digest !== run.digest)) this.#rerun(alike)
     for (const { member, group } of moved) if (group === alike) member.offer(run)
   }
 
+  /** An error does not show what the query has read, so it may concern only `first`, and may quote its request. */
   #handleError(group: Group, first: Subscriber, error: CallError): void {
-    if (first.hasResult && isTransient(error)) {
-      this.#expire(group)
+    this.#expire(group)
+    if (first.hasResult && isTransient(error) && group.failures < retriesMax) {
+      // The retry uses the request of the next member.
+      if (group.members.delete(first)) group.members.add(first)
       group.retry = setTimeout(() => this.#rerun(group), backoffMs(backoff, ++group.failures)).unref()
       return
     }
-    // An error does not show what the query has read, so it may quote the request of `first`. So the other members never get it.
     first.fail(error)
     const routing = this.#runner.route(first.request)
-    const shared = 'refusal' in routing ? routing.refusal : toSharedFault(error, group.method)
-    if (shared === undefined) this.#rerun(group)
-    else for (const member of group.members) member.fail(shared)
+    if ('refusal' in routing) for (const member of group.members) member.fail(routing.refusal)
+    else if (error.code === 'OutOfContract' && error.detail.executed === 'unknown')
+      this.#endAfterCrash(group.method, error)
+    else this.#rerun(group)
+  }
+
+  /** Ends the subscriptions that wait for a run of this method, because each of them could crash the host again. */
+  #endAfterCrash(method: string, { code, detail }: CallError): void {
+    const message = `${method} has crashed the service: the peer's operator finds the cause with instar why`
+    const error = new CallError(code, { message, ...defined({ retryAfterMs: detail.retryAfterMs }) })
+    for (const [subscriber, group] of this.#bySubscriber)
+      if (group.method === method && group.current === undefined) subscriber.fail(error)
   }
 
   /** Notices what changes without a write: access, routes and the time. */
@@ -194,8 +222,8 @@ export class Subscriptions {
 
   #join(subscriber: Subscriber, key: string): Group {
     this.#leave(subscriber)
-    const { method } = subscriber.request.header
-    const group = this.#groups.get(key) ?? { key, method, members: new Set(), failures: 0 }
+    const { account, header } = subscriber.request
+    const group = this.#groups.get(key) ?? { key, method: header.method, account, members: new Set(), failures: 0 }
     group.members.add(subscriber)
     this.#groups.set(key, group)
     this.#bySubscriber.set(subscriber, group)
@@ -208,9 +236,14 @@ export class Subscriptions {
     group?.members.delete(subscriber)
     if (group?.members.size !== 0) return
     this.#groups.delete(group.key)
-    this.#queue.delete(group.method, group)
+    this.#closeToNewcomers(group, subscriber)
+    this.#queue.delete(group)
     this.#expire(group)
     group.running?.abort()
+  }
+
+  #closeToNewcomers(group: Group, { query }: Subscriber): void {
+    if (this.#newcomers.get(query) === group) this.#newcomers.delete(query)
   }
 
   #setCurrent(group: Group, number: number): void {
@@ -230,12 +263,6 @@ export class Subscriptions {
   #forget(number: number): void {
     if (this.#forgotten.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#forgotten.splice(0)))
   }
-}
-
-/** Returns the error for a whole group after a bug, which must not crash the host once for each member. */
-function toSharedFault({ code }: CallError, method: string): CallError | undefined {
-  if (code !== 'OutOfContract') return undefined
-  return new CallError(code, { message: `${method} has failed: the peer's operator finds the cause with instar why` })
 }
 
 /** Whether a subscription waits for the end of an error. `UnknownVersion` comes from a host that has dropped a version before its route. */

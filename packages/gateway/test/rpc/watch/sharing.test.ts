@@ -26,7 +26,8 @@ function createModel() {
   const kit = createSubscriptions({
     forgetRuns: ids => ids.forEach(id => registered.delete(id)),
     host: {
-      call({ watchId = 0 }, envelope) {
+      call({ watchId }, envelope) {
+        if (watchId === undefined) return Promise.resolve(envelope)
         const [, list] = decodeValue(envelope) as [string, string[]]
         const run = {
           bytes: encodeValue(resultOf(states.length - 1, list)),
