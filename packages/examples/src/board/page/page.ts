@@ -73,14 +73,16 @@ function offerReload(reason: string): void {
   find('connection').replaceChildren(`${reason} `, element('a', { href: '/' }, 'Open the current version'))
 }
 
-/** A form sends one call at a time, and keeps its text if the call fails. */
+/** A form sends one call at a time, and keeps all text that it has not saved. */
 function onSubmit(id: string, send: (button: string | undefined) => Promise<unknown>): void {
   const form = find(id) as HTMLFormElement
   form.onsubmit = async event => {
     event.preventDefault()
     if (form.ariaBusy === 'true') return
     form.ariaBusy = 'true'
-    if (await attempt(send(event.submitter?.id))) form.reset()
+    const getText = () => Array.from(form.querySelectorAll('input'), input => input.value).join()
+    const sent = getText()
+    if ((await attempt(send(event.submitter?.id))) && getText() === sent) form.reset()
     form.ariaBusy = 'false'
   }
 }
