@@ -195,3 +195,17 @@ test("a class without assets and headers is watched at each query's own path, wh
   expect(requests).toEqual(['POST / 404', 'GET /notes/1 200'])
   await events.return?.()
 })
+
+test('a watch outlasts the refusal of an old cookie, which arrives before the new cookie', async () => {
+  const { connect, opened } = await start()
+  const client = connect({
+    async fetch(url, init) {
+      if (url.endsWith('/logIn')) await opened(0).then(old => old.push(new CallError('Failed', { message: 'log in' })))
+      return fetch(url, init)
+    }
+  })
+  const events = client.version.watch()
+  const [first] = await Promise.all([events.next(), client.logIn(), opened(1).then(each => each.push(7))])
+  expect(first.value).toMatchObject({ value: 7 })
+  await events.return?.()
+})

@@ -16,7 +16,7 @@ export function createClient<C extends Contract>(contract: C, options: FetchClie
   const transport: Transport = new Transport(contract, options, () => stream.reconnect())
   const stream = new SharedStream(transport, options)
   const methods = Object.entries(contract.methods).map(([name, method]) => {
-    const call = (...args: unknown[]) => callMethod(transport, { name, method, args }, options.timeoutMs)
+    const call = (...args: unknown[]) => stream.track(callMethod(transport, { name, method, args }, options.timeoutMs))
     const createOwnStream = (args: readonly unknown[]) =>
       new SharedStream(transport, options, toRequest({ name, method, args }))
     const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, createOwnStream, name, args, own)

@@ -31,6 +31,7 @@ export class SharedStream {
   readonly #options: FetchClientOptions
   readonly #ownRequest: Omit<PeerRequest, 'signal'> | undefined
   readonly #watches = new Set<Watch>()
+  readonly #calls = new Set<Promise<unknown>>()
   #connection: AbortController | undefined
   #nextAttempt: ReturnType<typeof setTimeout> | undefined
   #failures = 0
@@ -48,6 +49,12 @@ export class SharedStream {
       throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: end some first.` })
     this.#watches.add(watch)
     this.reconnect()
+  }
+
+  /** Holds problems back during a call. If the call replaces a session, the old cookie can fail before the new one arrives. */
+  track<T>(call: Promise<T>): Promise<T> {
+    this.#calls.add(call)
+    return call.finally(() => this.#calls.delete(call))
   }
 
   /** Idempotent. */
@@ -92,8 +99,10 @@ export class SharedStream {
       const reader = (response.body as ReadableStream<Uint8Array>).getReader()
       for (;;) {
         const { done, value } = await unlessSilent(reader.read())
+        const text = decoder.decode(value, { stream: true })
+        if (/^event: problem.*\n.*"Failed"/m.test(text)) await Promise.allSettled(this.#calls)
         if (done || signal.aborted) break
-        parser.feed(decoder.decode(value, { stream: true }))
+        parser.feed(text)
       }
       onBroken('the stream has ended')
     } catch (thrown) {
