@@ -66,7 +66,7 @@ export class Subscriber implements Subscription {
     return checkAccess(this.request) ?? count.refusal(this.request.account) ?? this.#hold(0)
   }
 
-  /** Returns a key that is equal for the subscribers that this run could not have told apart. */
+  /** Returns a key that is equal for the subscribers that this run could not distinguish. */
   toSharingKey({ headers, inputs }: Run): string {
     if (inputs.includes('random')) return this.ownKey
     const { caller, headers: list = [] } = this.request

@@ -1,7 +1,7 @@
 // Keeps the subscriptions of a peer. They live here, and not in the host, so they outlast each upgrade, rollback and crash of the service.
 //
 // A query runs once for a *group* of subscribers, with the request of the group's first member. The run shows which headers the query reads,
-// and whether it reads the caller. Before any delivery, the members that the query could have told apart move to other groups. New
+// and whether it reads the caller. Before any delivery, the members that the query could distinguish move to other groups. New
 // subscribers of one query begin as one group. A group runs again when the host reports that its result is stale.
 
 import { backoffMs, CallError, defined, isRetryable } from '@instar/core'
