@@ -9,6 +9,7 @@ export {
   certificateBytesMax,
   encodeAnnouncement,
   epochMax,
+  listTrouble,
   parseAnnouncement,
   decisivePartOf,
   reportsFailure,

@@ -228,6 +228,15 @@ export function reportsTrouble(
   )
 }
 
+/** Returns the failures and inconclusive results in an announcement: of pending versions, superseded versions and updates of Instar. */
+export function listTrouble({
+  pastFailures = [],
+  versions,
+  updates
+}: Pick<Announcement, 'pastFailures' | 'versions' | 'updates'>): AnnouncedProgress[] {
+  return [...pastFailures, ...versions, ...(updates?.versions ?? [])].filter(reportsTrouble)
+}
+
 /** The length limit of an announced `reason` or `doubt`. */
 export const reasonCharactersMax = 300
 

@@ -1,6 +1,6 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../now.js'
-import { reportsTrouble, type Announcement } from '../announcement/announcement.js'
+import { listTrouble, type Announcement } from '../announcement/announcement.js'
 import { isNewer, isReachable, silentFromMonoMs, type Admission, type RosterEntry } from './entry.js'
 import { isSameViewpoint, silenceLimitsMs, Tallies, type Viewpoint } from './tally.js'
 import { SortedList } from './sorted-list.js'
@@ -74,11 +74,7 @@ export class Roster {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = [
-      ...(announcement.pastFailures ?? []),
-      ...announcement.versions,
-      ...(announcement.updates?.versions ?? [])
-    ].filter(reportsTrouble)
+    const trouble = listTrouble(announcement)
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),
