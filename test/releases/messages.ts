@@ -17,7 +17,7 @@ import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
 
 const readers = {
   ticket: bytes => parseTicket(bytes.toString()),
-  announcement: async (bytes, network) => accepted(await openAnnouncement(bytes, network)),
+  announcement: (bytes, network) => accepted(openAnnouncement(bytes, network)),
   shortAnnouncement: bytes => ({ signer: claimedSignerOf(bytes) }),
   compressed: bytes => ({ plain: Buffer.from(decompress(bytes, Infinity)).toString('base64') }),
   heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),

@@ -10,7 +10,10 @@ export { Connector, DialFailure, dialTimeoutMs, failureWords, type AddressFailur
 export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
 export { closeIfSilent, roundTrip, watchTraffic } from './connection/ping.js'
 export {
+  addGossipLayer,
   forgetGossip,
+  type GossipFrame,
+  type GossipOutput,
   gateGossip,
   gateGossipOffers,
   gossipScoreOf,

@@ -67,10 +67,7 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     encodeMessage({ type: 'documents', documents })
   ]
   const headMessage = composeHeadMessage(state)
-  const opened = async (bytes: Uint8Array) => [
-    (await openAnnouncement(bytes, network)).verdict,
-    readStoredAnnouncement(bytes)
-  ]
+  const opened = (bytes: Uint8Array) => [openAnnouncement(bytes, network).verdict, readStoredAnnouncement(bytes)]
   return [
     {
       name: 'label of a connection in a tunnel',
@@ -125,13 +122,13 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'announcement envelope',
-      covers: ['network:openAnnouncement', 'network:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:parseClaim', 'network:readStoredAnnouncement'],
       seeds: [envelope, shortenEnvelope(envelope, envelope)].flatMap(each => [each, compress(each, Infinity)]),
       decode: bytes => opened(completeEnvelope(decompress(bytes, 32_768), () => envelope) ?? bytes)
     },
     {
       name: 'announcement envelope by its peer',
-      covers: ['network:openAnnouncement', 'network:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:parseClaim', 'network:readStoredAnnouncement'],
       seeds: [statement],
       seal: sealed,
       decode: opened

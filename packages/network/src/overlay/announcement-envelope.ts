@@ -5,26 +5,55 @@
 //
 // A *short* envelope ends after the record. Only gossip carries it, and the receiver appends the credentials that it already has.
 
-import { hash } from 'node:crypto'
+import { hash, verify } from 'node:crypto'
 import {
   accept,
   announcementBytesMax,
+  certificateBytesMax,
   encodeAnnouncement,
+  ignore,
   parseAnnouncement,
   reject,
   type Announcement,
   type Verdict
 } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
-import { peerIdFromPublicKey } from '@libp2p/peer-id'
 import { RecordEnvelope } from '@libp2p/peer-record'
-import { decodeContainer, encodeContainer } from './container.js'
+import { toString } from 'uint8arrays'
+import { decodeContainer, encodeContainer, type Container } from './container.js'
 
 /** The domain of the signature (libp2p RFC 0002). It makes the signature valid only for announcements. */
 const domain = 'instar-announcement'
 const payloadType = new Uint8Array(Buffer.from('/instar/announcement'))
 const lengthBytes = 2
 const hashBytes = 16
+const keyBytes = 32
+const signatureBytes = 64
+
+// The fixed parts of a record: the tags and lengths of its Protobuf fields, for an Ed25519 key.
+const beforeKey = Uint8Array.of(0x0a, 0x24, 0x08, 0x01, 0x12, keyBytes)
+const afterKey = Uint8Array.of(0x12, payloadType.length, ...payloadType, 0x1a)
+const beforeSignature = Uint8Array.of(0x2a, signatureBytes)
+/** The signature covers these bytes, and then the payload with its length. */
+const signedPrefix = Uint8Array.of(domain.length, ...Buffer.from(domain), payloadType.length, ...payloadType)
+
+/** The parts of a record, as views of its envelope. */
+interface SignedRecord {
+  readonly key: Uint8Array
+  readonly payload: Uint8Array
+  readonly lengthAndPayload: Uint8Array
+  readonly signature: Uint8Array
+}
+
+/** A short or whole envelope that is parsed, but not verified. Its content may choose a queue, but must not influence a decision. */
+export interface Claim {
+  readonly bytes: Uint8Array
+  readonly record: SignedRecord
+  /** The peer whose key the record names. */
+  readonly signer: string
+  /** The announcement without the certificate. */
+  readonly statement: Verdict<Announcement>
+}
 
 /** The largest size of an announcement together with the signer's key, the payload type and the signature. */
 export const envelopeBytesMax = announcementBytesMax + 512
@@ -62,42 +91,80 @@ export function completeEnvelope(
   bytes: Uint8Array,
   envelopeOf: (peer: string) => Uint8Array | undefined
 ): Uint8Array | undefined {
-  const record = recordEndOf(bytes) === bytes.length ? parseRecord(bytes) : undefined
-  if (record === undefined) return bytes
-  const known = envelopeOf(peerIdFromPublicKey(record.publicKey).toString())
-  return known !== undefined && covers(record, credentialsOf(known)) ? join(bytes, credentialsOf(known)) : undefined
+  const record = parseRecord(bytes)
+  return record === undefined ? bytes : completeClaim({ bytes, record }, envelopeOf(toPeerId(record.key)))
 }
 
 /** Returns the peer whose key a short or whole envelope names. Verifies no signature. */
 export function claimedSignerOf(bytes: Uint8Array): string | undefined {
   const record = parseRecord(bytes)
-  return record && peerIdFromPublicKey(record.publicKey).toString()
+  return record && toPeerId(record.key)
 }
 
-/**
- * Verifies a signed announcement. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that
- * another release may be able to read is ignored (§16).
- */
-export async function openAnnouncement(bytes: Uint8Array, network: string): Promise<Verdict<Announcement>> {
+/** Parses a short or whole envelope. Never throws. */
+export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
   if (bytes.length > envelopeBytesMax)
     return reject('TooLarge', `${bytes.length} bytes, but the limit is ${envelopeBytesMax}`)
   const record = parseRecord(bytes)
   if (record === undefined) return reject('NotAnEnvelope', 'the bytes are not an envelope signed by an Ed25519 key')
-  if (!(await isSigned(record))) return reject('BadSignature', 'the signature is not valid')
-  const parsed = statementOf(record, credentialsOf(bytes))
-  if (parsed.verdict !== 'accept') return parsed
-  if (parsed.value.network !== network) return reject('WrongNetwork', 'the announcement is for another network')
-  if (parsed.value.peer !== peerIdFromPublicKey(record.publicKey).toString())
+  const signer = toPeerId(record.key)
+  const statement = parseAnnouncement(record.payload.subarray(hashBytes), { network, peer: signer })
+  return accept({ bytes, record, signer, statement })
+}
+
+/** Whether a claim has its credentials, or can take them from `known`, a verified envelope of its signer. */
+export function canComplete(
+  { bytes, record }: Pick<Claim, 'bytes' | 'record'>,
+  known: Uint8Array | undefined
+): boolean {
+  if (!isShort(bytes)) return true
+  const before = known && parseRecord(known)
+  return before !== undefined && hasAt(record.payload, 0, before.payload.subarray(0, hashBytes))
+}
+
+/** Returns a claim's whole envelope in its own memory, or undefined if the credentials are unknown. See {@link canComplete}. */
+export function completeClaim(
+  claim: Pick<Claim, 'bytes' | 'record'>,
+  known: Uint8Array | undefined
+): Uint8Array | undefined {
+  if (!canComplete(claim, known)) return undefined
+  return known !== undefined && isShort(claim.bytes) ? join(claim.bytes, credentialsOf(known)) : join(claim.bytes)
+}
+
+/**
+ * Verifies a claim with the credentials of its whole envelope. A forged one gets the verdict `reject`, because it can never become valid
+ * (§13). An announcement that another release may be able to read is ignored (§16).
+ */
+export function verifyClaim({ record, signer, statement }: Claim, envelope: Uint8Array): Verdict<Announcement> {
+  if (envelope.length > envelopeBytesMax)
+    return reject('TooLarge', `${envelope.length} bytes with its credentials, but the limit is ${envelopeBytesMax}`)
+  if (!isSigned(record)) return reject('BadSignature', 'the signature is not valid')
+  const credentials = parseCredentials(record, envelope)
+  if (credentials.verdict !== 'accept') return credentials
+  if (statement.verdict !== 'accept') return statement
+  const { header, parts } = credentials.value
+  if (header['network'] !== statement.value.network)
+    return reject('WrongNetwork', 'the announcement is for another network')
+  if (header['peer'] !== signer)
     return reject('WrongSigner', 'the announcement names another peer than the one that signed it')
-  return accept(parsed.value)
+  return withCertificate(statement.value, parts[0])
+}
+
+/** Parses and verifies a whole envelope. See {@link verifyClaim}. */
+export function openAnnouncement(envelope: Uint8Array, network: string): Verdict<Announcement> {
+  const claim = parseClaim(envelope, network)
+  return claim.verdict === 'accept' ? verifyClaim(claim.value, envelope) : claim
 }
 
 /** Reads a stored announcement without verifying it again. */
-export function readStoredAnnouncement(bytes: Uint8Array): Announcement | undefined {
-  const record = parseRecord(bytes)
-  if (record === undefined) return undefined
-  const parsed = statementOf(record, credentialsOf(bytes))
-  return parsed.verdict === 'accept' ? parsed.value : undefined
+export function readStoredAnnouncement(envelope: Uint8Array): Announcement | undefined {
+  const record = parseRecord(envelope)
+  const credentials = record && parseCredentials(record, envelope)
+  if (record === undefined || credentials?.verdict !== 'accept') return undefined
+  const { network, peer } = credentials.value.header
+  const parsed = parseAnnouncement(record.payload.subarray(hashBytes), { network, peer })
+  const whole = parsed.verdict === 'accept' ? withCertificate(parsed.value, credentials.value.parts[0]) : parsed
+  return whole.verdict === 'accept' ? whole.value : undefined
 }
 
 const ageMsMax = 10 * 365 * 86_400_000
@@ -107,18 +174,18 @@ export function toSilentSinceMs(ageMs: number, nowMs: number): number {
   return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
 }
 
-function statementOf(record: RecordEnvelope, credentials: Uint8Array): Verdict<Announcement> {
-  if (!covers(record, credentials)) return reject('BadSignature', 'the signature does not cover the credentials')
-  const container = decodeContainer(credentials)
-  if (container.verdict !== 'accept') return container
-  const { network, peer } = container.value.header
-  const [bytes] = container.value.parts
-  const certificate = bytes && { certificate: Buffer.from(bytes).toString('base64') }
-  return parseAnnouncement(record.payload.subarray(hashBytes), { network, peer, ...certificate })
+function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verdict<Container> {
+  const credentials = credentialsOf(envelope)
+  return hasAt(payload, 0, hashOf(credentials))
+    ? decodeContainer(credentials)
+    : reject('BadSignature', 'the signature does not cover the credentials')
 }
 
-function covers(record: RecordEnvelope, credentials: Uint8Array): boolean {
-  return hashOf(credentials).equals(record.payload.subarray(0, hashBytes))
+function withCertificate(statement: Announcement, certificate: Uint8Array | undefined): Verdict<Announcement> {
+  if (certificate === undefined) return accept(statement)
+  if (certificate.length === 0 || certificate.length > certificateBytesMax)
+    return ignore('NotAnAnnouncement', `its certificate has ${certificate.length} bytes`)
+  return accept({ ...statement, certificate: Buffer.from(certificate).toString('base64') })
 }
 
 function hashOf(credentials: Uint8Array): Buffer {
@@ -129,35 +196,73 @@ function recordEndOf([high = 0, low = 0]: Uint8Array): number {
   return lengthBytes + high * 256 + low
 }
 
+function isShort(envelope: Uint8Array): boolean {
+  return recordEndOf(envelope) === envelope.length
+}
+
 function credentialsOf(envelope: Uint8Array): Uint8Array {
   return envelope.subarray(recordEndOf(envelope))
 }
 
 /** The result has its own memory. A small `Buffer` would keep Node's shared pool alive for as long as the announcement. */
 function join(...parts: readonly Uint8Array[]): Uint8Array {
-  return new Uint8Array(Buffer.concat(parts))
-}
-
-function parseRecord(whole: Uint8Array): RecordEnvelope | undefined {
-  const bytes = whole.subarray(lengthBytes, recordEndOf(whole))
-  try {
-    const envelope = RecordEnvelope.createFromProtobuf(bytes)
-    // Allow only Ed25519 keys. Signatures by other keys are slow to verify, which an attacker could exploit.
-    if (envelope.publicKey.type !== 'Ed25519') return undefined
-    // Accept only the canonical encoding. Protobuf allows many encodings of one message, and gossip would relay each as a new message.
-    if (!Buffer.from(bytes).equals(envelope.marshal())) return undefined
-    return Buffer.from(payloadType).equals(envelope.payloadType) ? envelope : undefined
-  } catch {
-    // The bytes are not an envelope. The caller rejects them.
-    return undefined
+  const joined = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
+  let at = 0
+  for (const part of parts) {
+    joined.set(part, at)
+    at += part.length
   }
+  return joined
 }
 
-async function isSigned(envelope: RecordEnvelope): Promise<boolean> {
+/**
+ * Accepts only the canonical encoding, with an Ed25519 key. Protobuf allows many encodings of one message, and gossip would relay each as a
+ * new message. Signatures by other keys are slow to verify, which an attacker could exploit. So only the payload's length varies.
+ */
+function parseRecord(envelope: Uint8Array): SignedRecord | undefined {
+  const keyAt = lengthBytes + beforeKey.length
+  const lengthAt = keyAt + keyBytes + afterKey.length
+  const end = recordEndOf(envelope)
+  const payloadEnd = end - signatureBytes - beforeSignature.length
+  if (end > envelope.length || payloadEnd <= lengthAt) return undefined
+  const lengthAndPayload = envelope.subarray(lengthAt, payloadEnd)
+  const payload = lengthAndPayload.subarray(lengthAndPayload.findIndex(byte => byte < 0x80) + 1)
+  const isCanonical =
+    payload.length > 0 &&
+    hasAt(envelope, lengthBytes, beforeKey) &&
+    hasAt(envelope, keyAt + keyBytes, afterKey) &&
+    hasAt(envelope, lengthAt, toVarint(payload.length)) &&
+    hasAt(envelope, payloadEnd, beforeSignature)
+  if (!isCanonical) return undefined
+  const key = envelope.subarray(keyAt, keyAt + keyBytes)
+  return { key, payload, lengthAndPayload, signature: envelope.subarray(end - signatureBytes, end) }
+}
+
+function toVarint(value: number): number[] {
+  return value < 0x80 ? [value] : [0x80 | (value & 0x7f), ...toVarint(value >> 7)]
+}
+
+function hasAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean {
+  for (let i = 0; i < part.length; i++) if (bytes[at + i] !== part[i]) return false
+  return true
+}
+
+/** A peer id is the identity multihash of the key's Protobuf message. That hash has the code 0 where the record has a tag. */
+function toPeerId(key: Uint8Array): string {
+  return toString(Buffer.concat([beforeKey, key]).fill(0, 0, 1), 'base58btc')
+}
+
+function isSigned({ key, lengthAndPayload, signature }: SignedRecord): boolean {
+  const jwk = { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(key).toString('base64url') }
+  // Node 24 throws and catches errors to find out the type of a key. Their stack traces would cost half as much as the verification.
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = 0
   try {
-    return await envelope.validate(domain)
+    return verify(null, Buffer.concat([signedPrefix, lengthAndPayload]), { format: 'jwk', key: jwk }, signature)
   } catch {
-    // `validate` throws if the signature has the wrong length.
+    // The bytes are not a key, so no signature by them is valid.
     return false
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
   }
 }

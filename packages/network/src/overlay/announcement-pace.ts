@@ -7,30 +7,6 @@ export interface AnnouncementRates {
 
 export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000 }
 
-/**
- * How much a change matters to other peers.
- * - `urgent`: it can start or stop their upgrade.
- * - `step`: a phase has changed on the way to an urgent change.
- * - `explanation`: only the reason for a wait has changed.
- * - `slow`: any other change.
- */
-export type Change = 'urgent' | 'step' | 'slow' | 'explanation'
-
-/** With at most this many other peers, announcements cost too little to hold any back. */
-const fewPeers = 4
-const stepDelay = { msPerPeer: 1000, msMax: 60_000 }
-const explanationMsPerPeer = 3000
-
-/**
- * Returns how long a change waits for a later one that replaces it. Every peer must verify each announcement, and each commit changes the
- * reason of every waiting peer. So the delays grow with the network.
- */
-export function delayOfChange(change: Change, livePeers: number): number {
-  const peers = Math.max(0, livePeers - fewPeers)
-  if (change === 'step') return Math.min(stepDelay.msMax, peers * stepDelay.msPerPeer)
-  return change === 'explanation' ? peers * explanationMsPerPeer : 0
-}
-
 /** Limits how often a peer sends announcements. The caller supplies the current time. */
 export class AnnouncementPace {
   readonly #rates: AnnouncementRates

@@ -1,11 +1,8 @@
 import {
-  decisivePartOf,
   defined,
   epochMax,
   ignore,
-  comparePhases,
   messageOf,
-  type Phase,
   type Announcement,
   type AnnouncementContent,
   type Verdict
@@ -14,7 +11,8 @@ import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { sealAnnouncement, shortenEnvelope } from './announcement-envelope.js'
-import { AnnouncementPace, delayOfChange, type AnnouncementRates, type Change } from './announcement-pace.js'
+import { classifyChange, delayOfChange, isDecisiveChange } from './announcement-delay.js'
+import { AnnouncementPace, type AnnouncementRates } from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
 export interface AnnouncementPublisherInit {
@@ -33,6 +31,8 @@ export interface AnnouncementPublisherInit {
   readonly rates: AnnouncementRates
   /** Counts the admitted peers that are not silent. */
   readonly livePeers: () => number
+  /** Returns this peer's position in the order of the newest roll-out, from 0 to 1. */
+  readonly place: () => number
   readonly now: () => number
   readonly log: Logger
   readonly ownCertificate?: () => string | undefined
@@ -40,8 +40,8 @@ export interface AnnouncementPublisherInit {
 }
 
 /**
- * Signs and publishes the announcements that describe this peer's state. Changes that affect other peers' decisions are sent immediately.
- * Other changes are batched (§13).
+ * Signs and publishes the announcements that describe this peer's state. Urgent changes are sent immediately. Other changes wait for a
+ * time that grows with the network (§13).
  */
 export class AnnouncementPublisher {
   readonly #init: AnnouncementPublisherInit
@@ -152,16 +152,16 @@ export class AnnouncementPublisher {
     clearTimeout(this.#timer)
     if (!this.#running || this.#content === undefined || this.#isSilent()) return
     const hasSameCertificate = this.#publishedCertificate === this.#init.ownCertificate?.()
-    const change = hasSameCertificate ? changeBetween(this.#published, this.#content) : 'urgent'
+    const change = hasSameCertificate ? classifyChange(this.#published, this.#content) : 'urgent'
     const nowMs = this.#init.now()
-    const isDecisive = change === 'urgent' || change === 'step'
+    const isDecisive = change === 'urgent' || isDecisiveChange(this.#published, this.#content)
     if (change === undefined) {
       this.#dueAtMs = Infinity
       return
     }
     // Counting reads the whole roster, so do it once for each announcement.
     if (this.#dueAtMs === Infinity) this.#livePeers = this.#init.livePeers()
-    this.#dueAtMs = Math.min(this.#dueAtMs, nowMs + delayOfChange(change, this.#livePeers))
+    this.#dueAtMs = Math.min(this.#dueAtMs, nowMs + delayOfChange(change, this.#livePeers, this.#init.place()))
     const waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
     if (waitMs === 0) this.#publish(isDecisive)
     else this.#timer = setTimeout(() => this.#publish(isDecisive), waitMs)
@@ -200,50 +200,4 @@ export class AnnouncementPublisher {
     })
     this.#plan()
   }
-}
-
-function changeBetween(before: AnnouncementContent | undefined, after: AnnouncementContent): Change | undefined {
-  if (before === undefined) return 'urgent'
-  const differ = (partOf: (content: AnnouncementContent) => unknown): boolean =>
-    JSON.stringify(partOf(before)) !== JSON.stringify(partOf(after))
-  if (differ(content => urgentPart(withoutSteps(content)))) return 'urgent'
-  if (differ(({ updates }) => [updates?.committed, updates?.versions.map(decisivePartOf)])) return 'urgent'
-  if (differ(urgentPart)) return 'step'
-  if (differ(withoutExplanations)) return 'slow'
-  return differ(content => content) ? 'explanation' : undefined
-}
-
-/** Schedules of other peers treat each of these phases like the one that it maps to. */
-const sameStanding: Partial<Record<Phase, Phase>> = {
-  waiting: 'introduced',
-  draining: 'preparing',
-  transforming: 'preparing',
-  activating: 'preparing',
-  trial: 'preparing'
-}
-
-/**
- * Keeps only whether each version is ready, upgrading, committed, failed, stopped or blocked. A block before the version is ready is only a
- * step, because a slow download blocks many peers at once, and usually ends soon.
- */
-function withoutSteps(content: AnnouncementContent): AnnouncementContent {
-  const versions = content.versions
-    .filter(({ phase }) => comparePhases(phase, 'introduced') >= 0)
-    .map(each => ({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
-  // The members of a group also act on the start of a trial.
-  const running = content.slot === undefined ? { version: content.floor, chainId: '' } : content.running
-  return { ...content, running, versions }
-}
-
-function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
-  return {
-    ...content,
-    updates: undefined,
-    versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest)
-  }
-}
-
-function urgentPart({ running, floor, served, versions, slot }: AnnouncementContent): string {
-  const phases = versions.map(decisivePartOf)
-  return JSON.stringify([running.version, running.chainId, floor, served, phases, slot])
 }

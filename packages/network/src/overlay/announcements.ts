@@ -5,7 +5,10 @@ import {
   ignore,
   isAdmitted,
   isNewer,
+  isSameJson,
   isLive,
+  listTrouble,
+  placeOf,
   silentForMs,
   messageOf,
   setNewest,
@@ -19,20 +22,23 @@ import {
   type Fact,
   type PeerState
 } from '@instar/core'
-import pLimit from 'p-limit'
 import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
-import type { Store } from '../store/store.js'
+import type { Store, StoredAnnouncement } from '../store/store.js'
+import { WriteBehind } from '../store/write-behind.js'
 import {
-  claimedSignerOf,
-  completeEnvelope,
+  canComplete,
+  completeClaim,
   envelopeBytesMax,
-  openAnnouncement,
+  parseClaim,
   readStoredAnnouncement,
   shortenEnvelope,
-  toSilentSinceMs
+  toSilentSinceMs,
+  verifyClaim,
+  type Claim
 } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
-import type { Topic } from './gossip.js'
+import type { Received, Topic } from './gossip.js'
+import type { GossipPriority } from './gossip-link.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
@@ -64,7 +70,7 @@ export interface AnnouncementsInit extends Pick<
    * they relay the reply to that copy.
    */
   readonly onAnswer?: () => void
-  readonly store: Pick<Store, 'readAnnouncements' | 'writeAnnouncement' | 'dropAnnouncement'>
+  readonly store: Pick<Store, 'readAnnouncements' | 'writeAnnouncements' | 'dropAnnouncement'>
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
@@ -110,13 +116,14 @@ export class Announcements {
    */
   readonly #signed = new WeakMap<Announcement, Signed>()
   readonly #listeners = new Set<HeardListener>()
-  /** The peers whose gossip could not be read or relayed, because their certificates were unknown. */
+  /** The peers whose gossip was not relayed, because their certificates were unknown or a queue was full. */
   readonly #awaited = new Map<string, true>()
   #onUnknownCertificate: ((peer: string, from: string) => void) | undefined
   readonly #topic: Topic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
-  readonly #inTurn = pLimit(1)
+  /** The peers whose newest announcement or silence is not stored yet. */
+  readonly #unstored = new WriteBehind(peers => this.#store(peers))
 
   constructor(init: AnnouncementsInit) {
     this.#init = init
@@ -124,21 +131,16 @@ export class Announcements {
     this.#topic = init.overlay.topic({
       topic: announcementTopicName(init.network),
       bytesMax: envelopeBytesMax,
-      mayRelay: (data, from) => this.#mayGossip(data, from) && this.#complete(data, from) !== undefined,
-      validate: async (data, from) => {
-        const envelope = this.#complete(data, from)
-        return envelope === undefined
-          ? ignore('UnknownCertificate', 'its certificate has just changed')
-          : this.submit(envelope, from)
-      }
+      receive: (data, from) => this.#receive(data, from)
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
       peer: init.overlay.peerId,
       rates: Object.freeze({ ...defaultRates, ...init.rates }),
       livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && isLive(entry)).length,
+      place: () => placeOf(init.overlay.peerId, init.engine.state.log.at(-1)?.chainId ?? ''),
       now: this.#now,
-      publish: envelope => this.#topic.publish(envelope)
+      publish: envelope => this.#topic.publish(envelope, 'immediate')
     })
   }
 
@@ -157,7 +159,7 @@ export class Announcements {
   /** Announces that this peer stops, and waits briefly until the neighbours have received that. */
   async stop(): Promise<void> {
     await this.#publisher.stop()
-    await Promise.all([this.#init.overlay.flush(), this.#inTurn(() => undefined)])
+    await Promise.all([this.#init.overlay.flush(), this.#unstored.flush()])
   }
 
   /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. A private network gets no name. */
@@ -181,7 +183,7 @@ export class Announcements {
       this.#init.engine.input({ fact: 'admissions', admissions })
       // A new peer cannot store announcements until it knows the admission rules. Store them now if their senders have turned out to be
       // admitted.
-      for (const { statement, admission } of known) if (admission.by === 'nothing') await this.#keep(statement.peer)
+      for (const { statement, admission } of known) if (admission.by === 'nothing') this.#unstored.add(statement.peer)
     }
   }
 
@@ -234,9 +236,7 @@ export class Announcements {
     const peers = all.filter(peer => this.#roster.get(peer) && this.isLive(peer) !== (silentMs === undefined))
     if (peers.length === 0) return
     this.#init.engine.input({ fact: 'silence', peers, silentMs })
-    void this.#inTurn(async () => {
-      for (const peer of peers) await this.#keep(peer)
-    })
+    for (const peer of peers) this.#unstored.add(peer)
   }
 
   followers(): readonly string[] {
@@ -270,7 +270,7 @@ export class Announcements {
   }
 
   /**
-   * Verifies, stores and reports one signed announcement from gossip or sync. The announcement is accepted if it is the newest one from an
+   * Verifies, stores and reports one signed announcement. The announcement is accepted if it is the newest one from an
    * admitted peer.
    *
    * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
@@ -279,7 +279,16 @@ export class Announcements {
    * @param claimedSilentMs - how long the peer has been silent according to the sender, or 0 if it is live
    */
   async submit(envelope: Uint8Array, from: string, claimedSilentMs = 0): Promise<Verdict<Announcement>> {
-    const opened = await openAnnouncement(envelope, this.#init.network)
+    const claim = parseClaim(envelope, this.#init.network)
+    if (claim.verdict !== 'accept') return claim
+    const verdict = this.#validate(claim.value, envelope, from, claimedSilentMs)
+    await this.#unstored.flush()
+    return verdict
+  }
+
+  /** Like `submit`, but does not wait for the disk. */
+  #validate(claim: Claim, envelope: Uint8Array, from: string, claimedSilentMs = 0): Verdict<Announcement> {
+    const opened = verifyClaim(claim, envelope)
     const isFromNewer = opened.verdict === 'ignore' && opened.code === 'NeedsNewerInstar'
     if (isFromNewer && (this.namedPeers.has(from) || this.isAdmitted(from)))
       this.#init.onUnreadable?.(`an announcement that ${shortPeer(from)} has sent`)
@@ -300,7 +309,7 @@ export class Announcements {
     const silentMs = isConnected ? 0 : nowMs - toSilentSinceMs(claimedSilentMs, nowMs)
     const entry = this.#remember({ statement, receivedAtMs: nowMs, silentMs, envelope, admission }, paces)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
-    await this.#keep(statement.peer)
+    this.#unstored.add(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
     return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
@@ -312,7 +321,10 @@ export class Announcements {
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
     const { overlay } = this.#init
-    const claimed = readStoredAnnouncement(envelope)
+    const claim = parseClaim(envelope, this.#init.network)
+    if (claim.verdict !== 'accept') return claim
+    const { statement } = claim.value
+    const claimed = statement.verdict === 'accept' ? statement.value : undefined
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // Several neighbours may send the same announcements, and checking a signature is slow.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
@@ -321,9 +333,10 @@ export class Announcements {
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
     const previous = claimed && this.#signedOf(claimed.peer)?.envelope
-    const verdict = await this.submit(envelope, neighbour, silentMs)
+    const priority = this.#choosePriority(claim.value)
+    const verdict = this.#validate(claim.value, envelope, neighbour, silentMs)
     if (verdict.verdict === 'accept' && (this.#awaited.delete(verdict.value.peer) || verdict.value.peer === neighbour))
-      await this.#relay(shortenEnvelope(envelope, previous))
+      await this.#relay(shortenEnvelope(envelope, previous), priority)
     return verdict
   }
 
@@ -342,36 +355,56 @@ export class Announcements {
     return this.#listensTo(neighbour) && this.isAdmitted(neighbour)
   }
 
-  #mayGossip(envelope: Uint8Array, from: string): boolean {
-    const { engine, overlay } = this.#init
+  #receive(data: Uint8Array, from: string): Received | undefined {
+    const { network, overlay } = this.#init
     // In a private network, a peer shows its certificate to all peers in its roster. So no stranger may get into the roster.
-    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return false
+    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return undefined
+    const parsed = parseClaim(data, network)
+    if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
+    const claim = parsed.value
+    if (!this.#mayGossip(claim.signer, from)) return undefined
+    const onOverflow = (): void => this.#askForSync(claim.signer, from)
+    if (!canComplete(claim, this.#envelopeOf(claim.signer))) return void this.#askForSync(claim.signer, from)
+    const validate = (): Verdict<Announcement> => {
+      const envelope = completeClaim(claim, this.#envelopeOf(claim.signer))
+      if (envelope !== undefined) return this.#validate(claim, envelope, from)
+      this.#askForSync(claim.signer, from)
+      return ignore('UnknownCertificate', 'its certificate has just changed')
+    }
+    return { priority: this.#choosePriority(claim), validate, onOverflow }
+  }
+
+  /** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
+  #choosePriority({ signer, statement }: Claim): GossipPriority {
+    const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
+    const before = this.#roster.get(signer)?.announcement
+    const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before)
+    return trouble.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
+  }
+
+  #mayGossip(about: string, from: string): boolean {
+    const { engine, overlay } = this.#init
     // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
     const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
-    const about = claimedSignerOf(envelope)
-    return about === undefined || about === overlay.peerId || (about === from && this.#listensTo(from))
+    return about === overlay.peerId || (about === from && this.#listensTo(from))
   }
 
-  /** Returns the whole envelope of a gossiped announcement. If its certificate is unknown, asks for a sync and returns undefined. */
-  #complete(data: Uint8Array, from: string): Uint8Array | undefined {
-    const envelope = completeEnvelope(data, peer =>
-      peer === this.#init.overlay.peerId ? this.own() : this.#signedOf(peer)?.envelope
-    )
-    const unknown = envelope === undefined ? claimedSignerOf(data) : undefined
-    if (unknown !== undefined) {
-      setNewest(this.#awaited, unknown, true, awaitedMax)
-      this.#onUnknownCertificate?.(unknown, from)
-    }
-    return envelope
+  #envelopeOf(peer: string): Uint8Array | undefined {
+    return peer === this.#init.overlay.peerId ? this.own() : this.#signedOf(peer)?.envelope
+  }
+
+  #askForSync(about: string, from: string): void {
+    setNewest(this.#awaited, about, true, awaitedMax)
+    this.#onUnknownCertificate?.(about, from)
   }
 
   /**
    * Gossips an announcement from a sync, because this peer does not relay the gossiped copy. That copy has either lacked its certificate,
    * or it arrives later from the announcing neighbour and counts as a duplicate.
    */
-  async #relay(envelope: Uint8Array): Promise<void> {
-    await this.#topic.publish(envelope).catch((thrown: unknown) => {
+  async #relay(envelope: Uint8Array, priority: GossipPriority): Promise<void> {
+    await this.#topic.publish(envelope, priority).catch((thrown: unknown) => {
       this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
     })
   }
@@ -436,15 +469,18 @@ export class Announcements {
     return entry
   }
 
-  async #keep(peer: string): Promise<void> {
-    const heard = this.heardOf(peer)
-    // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they send theirs in each sync.
-    if (heard === undefined || heard.admission.by === 'nothing') return
-    const { statement, receivedAtMs, silentMs, envelope } = heard
-    const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }
-    const { version, chainId } = statement.running
+  async #store(peers: readonly string[]): Promise<void> {
+    const records = peers.flatMap((peer): StoredAnnouncement[] => {
+      const heard = this.heardOf(peer)
+      // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they send theirs in each sync.
+      if (heard === undefined || heard.admission.by === 'nothing') return []
+      const { statement, receivedAtMs, silentMs, envelope } = heard
+      const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }
+      const { version, chainId } = statement.running
+      return [{ peer, envelope, version, chainId, receivedAtMs, ...silence }]
+    })
     try {
-      await this.#init.store.writeAnnouncement({ peer, envelope, version, chainId, receivedAtMs, ...silence })
+      if (records.length > 0) await this.#init.store.writeAnnouncements(records)
     } catch (thrown) {
       // A failed write is harmless: the announcement is in memory, and a sync brings it again after a restart.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')

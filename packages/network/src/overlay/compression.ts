@@ -1,4 +1,4 @@
-// Gossip and sync send each message as `0xC1 | raw DEFLATE`, or unchanged if that saves nothing. No plain message starts with 0xC1.
+// Sync, and gossip with Instar 0.4.0, send each message as `0xC1 | raw DEFLATE`, or unchanged if that saves nothing. No plain message starts with 0xC1.
 // Signatures and message ids cover the plain bytes, because builds of zlib differ in their output.
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
@@ -58,5 +58,44 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   } catch {
     // The marker makes the bytes invalid for every reader.
     return bytes
+  }
+}
+
+// A stream of gossip frames repeats most of its text. So each frame is raw DEFLATE, and its dictionary is the end of all earlier frames.
+
+/** The window of DEFLATE. */
+const historyBytes = 32 * 1024
+/** The sender pads a frame with zeros until it meets these limits. They have the same purpose as those of a single message. */
+const frameLimits = { growthMax: 8, bytesMin: 24 }
+
+/** Returns a function that compresses the frames of one stream, in order. */
+export function createFrameEncoder(): (plain: Uint8Array) => Uint8Array {
+  const history = new History()
+  return plain => {
+    const packed = deflateRawSync(plain, { dictionary: history.bytes })
+    history.append(plain)
+    const bytesMin = Math.max(frameLimits.bytesMin, Math.ceil(plain.length / frameLimits.growthMax))
+    return Buffer.concat([packed], Math.max(packed.length, bytesMin))
+  }
+}
+
+/** Reverses {@link createFrameEncoder}. The function throws for a damaged or oversized frame, and the stream must then end. */
+export function createFrameDecoder(bytesMax: number): (bytes: Uint8Array) => Uint8Array {
+  const history = new History()
+  return bytes => {
+    if (bytes.length < frameLimits.bytesMin) throw new RangeError('a gossip frame is too short')
+    const maxOutputLength = Math.min(bytesMax, bytes.length * frameLimits.growthMax)
+    const plain = new Uint8Array(inflateRawSync(bytes, { dictionary: history.bytes, maxOutputLength }))
+    history.append(plain)
+    return plain
+  }
+}
+
+class History {
+  bytes = dictionary
+
+  append(plain: Uint8Array): void {
+    const excess = Math.max(0, this.bytes.length + plain.length - historyBytes)
+    this.bytes = Buffer.concat([this.bytes.subarray(excess), plain.subarray(-historyBytes)])
   }
 }

@@ -3,6 +3,7 @@ import { roundTrip, type Connector } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { AddressBook } from './address-book.js'
+import { linkProtocol } from './gossip-link.js'
 import type { Node } from './libp2p-node.js'
 
 export interface DetoursInit {
@@ -17,7 +18,7 @@ export interface DetoursInit {
 
 const retryMs = 5 * 60_000
 const answerMs = 10_000
-const isGossip = (protocol: string): boolean => protocol.startsWith('/meshsub/')
+const isGossip = (protocol: string): boolean => protocol === linkProtocol || protocol.startsWith('/meshsub/')
 const sendsGossip = ({ direction, writeStatus, protocol }: Stream): boolean =>
   direction === 'outbound' && writeStatus === 'writable' && isGossip(protocol)
 

@@ -2,6 +2,7 @@ import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsu
 import { ignore, invariant, messageOf, reject, type Verdict, TokenBuckets } from '@instar/core'
 import type { Logger } from 'pino'
 import { ValidationQueue } from './validation-queue.js'
+import { setPriority, type GossipPriority } from './gossip-link.js'
 import { forgetMessage } from './libp2p-node.js'
 import { gossipLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
@@ -9,15 +10,25 @@ import type { Refusals } from './refusals.js'
 export interface TopicInit {
   readonly topic: string
   readonly bytesMax: number
-  /** Whether this peer can take the message from this neighbour now. If not, the message is ignored, but its copies from other neighbours are not. */
-  mayRelay?(data: Uint8Array, from: string): boolean
-  /** Checks a message, stores it and acts on it. Only accepted messages are relayed. `from` is the neighbour that sent it. */
-  validate(data: Uint8Array, from: string): Promise<Verdict<unknown>>
+  /**
+   * Takes a first, cheap look at a message from the neighbour `from`. Returns undefined if this peer cannot take the message from that
+   * neighbour now. The message is then ignored, but its copies from other neighbours are not.
+   */
+  receive(data: Uint8Array, from: string): Received | undefined
+}
+
+/** A message that waits for its validation. */
+export interface Received {
+  readonly priority: GossipPriority
+  /** Checks the message, stores it and acts on it. Only accepted messages are relayed. */
+  validate(): Verdict<unknown> | Promise<Verdict<unknown>>
+  /** Runs instead of `validate` if the queue is full. */
+  onOverflow?(): void
 }
 
 export interface Topic {
   /** Resolves with the number of neighbours that received the message. Zero is not an error, because peers also sync regularly. */
-  publish(data: Uint8Array): Promise<number>
+  publish(data: Uint8Array, priority: GossipPriority): Promise<number>
   subscribers(): readonly string[]
 }
 
@@ -32,7 +43,8 @@ export interface GossipInit {
 
 /**
  * Publishes and receives messages on the gossip topics. The size of a received message is checked first. The message then waits in a
- * per-neighbour queue until the topic's `validate` function checks it (§5, §13).
+ * queue for its validation (§5, §13). Each neighbour has one queue for each priority, so a halt or a failure passes any backlog. A
+ * neighbour that fakes a priority gains only the turns of that queue.
  */
 export class Gossip {
   readonly #init: GossipInit
@@ -56,10 +68,11 @@ export class Gossip {
     })
     this.#topics.push(topic)
     return {
-      publish: async data => {
+      publish: async (data, priority) => {
         invariant(data.length <= bytesMax, `a message on ${topic} fits its largest size`)
         // There are no neighbours before startup. Peers that connect later receive the content through sync.
         if (!isStarted()) return 0
+        setPriority(data, priority)
         return (await pubsub.publish(topic, data)).recipients.length
       },
       subscribers: () => pubsub.getSubscribers(topic).map(String)
@@ -80,9 +93,14 @@ export class Gossip {
       forgetMessage(this.#init.pubsub, init.topic, data)
       return ignore(code, detail)
     }
-    if (init.mayRelay?.(data, from) === false) return ignoreCopy('Hearsay', 'this neighbour may not relay the message')
-    const judged = this.#validation.judge(from, data.length, () => init.validate(data, from))
-    if (judged === undefined) return ignoreCopy('Busy', 'too many messages of this neighbour wait for validation')
+    const received = init.receive(data, from)
+    if (received === undefined) return ignoreCopy('Hearsay', 'this neighbour may not relay the message')
+    setPriority(data, received.priority)
+    const judged = this.#validation.judge(`${received.priority} ${from}`, data.length, async () => received.validate())
+    if (judged === undefined) {
+      received.onOverflow?.()
+      return ignoreCopy('Busy', 'too many messages of this neighbour wait for validation')
+    }
     try {
       return await judged
     } catch (thrown) {

@@ -39,14 +39,14 @@ export class HeadTopic {
     this.#topic = init.overlay.topic({
       topic: headTopicName(init.network),
       bytesMax: headMessageBytesMax,
-      validate: (data, from) => this.#validate(data, from)
+      receive: (data, from) => ({ priority: 'immediate', validate: () => this.#validate(data, from) })
     })
     this.#leave = init.trust.onChange(() => this.#plan())
   }
 
   /** Publishes the version numbers and hashes of the newest trusted documents. This also happens automatically after each change. */
   async publish(): Promise<number> {
-    return this.#topic.publish(composeHeadMessage(this.#init.trust.state()))
+    return this.#topic.publish(composeHeadMessage(this.#init.trust.state()), 'immediate')
   }
 
   followers(): readonly string[] {

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto'
 import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
@@ -18,6 +17,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
 import { compress, decompress } from './compression.js'
+import { toIdText, toMessageId, useLinks } from './gossip-link.js'
 import { connectionLimits, gossipLimits } from './limits.js'
 import { withPacedStreams } from './paced-streams.js'
 
@@ -29,6 +29,8 @@ export interface NodeInit {
   readonly isOwnRelay?: (relay: string) => boolean
   /** Selects the neighbours that get gossip. Default: all. */
   readonly getsGossip?: (peer: string) => boolean
+  /** Whether gossip is batched for each neighbour; see {@link useLinks}. Without it, the node gossips as Instar 0.4.0 does. */
+  readonly links?: boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
   readonly connectionGater: ConnectionGater
@@ -80,11 +82,11 @@ const decodeRpcLimits = {
   maxPeerInfos: 16
 }
 
-/** No topic allows larger messages than this. */
-const plainBytesMax = 32 * 1024
-
-/** Offers consist of ids, so ids are short. To hide a message of another peer, an attacker would have to match all 96 bits. */
-const messageIdBytes = 12
+/** Compresses each message by itself. Links do their own compression. */
+const dataTransform = {
+  inboundTransform: (_: string, data: Uint8Array) => decompress(data, gossipLimits.messageBytesMax),
+  outboundTransform: (_: string, data: Uint8Array) => compress(data, gossipLimits.messageBytesMax)
+}
 
 const stopTimeoutMs = 5000
 
@@ -150,13 +152,9 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
     // ids.
     globalSignaturePolicy: StrictNoSign,
-    msgIdFn: message => messageId(message.topic, message.data),
-    fastMsgIdFn: ({ topic, data }) =>
-      Buffer.from(messageId(topic, data && decompress(data, plainBytesMax))).toString('latin1'),
-    dataTransform: {
-      inboundTransform: (_, data) => decompress(data, plainBytesMax),
-      outboundTransform: (_, data) => compress(data, plainBytesMax)
-    },
+    msgIdFn: ({ topic, data }) => Buffer.from(toMessageId(topic, data), 'latin1'),
+    msgIdToStrFn: toIdText,
+    ...(!init.links && { dataTransform }),
     allowedTopics: [...init.topics],
     maxTopicBytesPerPeer: 64 * 1024,
     maxInboundDataLength: gossipLimits.rpcBytesMax,
@@ -187,6 +185,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
   return components => {
     const pubsub = withFewerOffers(create(withPacedStreams(components, now)))
     if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
+    // The gate lies below the queues, so a revoked neighbour gets no queued message.
+    if (init.links) useLinks(pubsub)
     return pubsub
   }
 }
@@ -208,14 +208,5 @@ function withFewerOffers(pubsub: GossipSub): GossipSub {
 
 /** Makes gossipsub forget that it has received a message, so that it checks the next copy. */
 export function forgetMessage(pubsub: GossipSub, topic: string, data: Uint8Array): void {
-  forgetGossip(pubsub, Buffer.from(messageId(topic, data)).toString('latin1'))
-}
-
-function messageId(topic: string, data: Uint8Array | undefined): Uint8Array {
-  return createHash('sha256')
-    .update(topic)
-    .update('\0')
-    .update(data ?? new Uint8Array())
-    .digest()
-    .subarray(0, messageIdBytes)
+  forgetGossip(pubsub, toMessageId(topic, data))
 }

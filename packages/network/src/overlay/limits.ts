@@ -88,24 +88,26 @@ export const banLimits = limits({
 export const gossipLimits = limits({
   /**
    * The rate limit for reading gossip from one neighbour: average bytes per second, and burst size. Excess gossip is delayed, not dropped.
-   * For comparison, 20,000 peers produce 20 KiB per second, or five times as much during an upgrade.
+   * The rate allows about 1,400 announcements per second.
    */
   bytesPerSecond: mebibyte / 4,
   bytesAtOnce: 4 * mebibyte,
   /** The maximum number of bytes buffered from a neighbour while the rate limit pauses its stream. */
   windowBytesMax: mebibyte / 2,
+  /** No topic allows a larger message, after decompression. */
+  messageBytesMax: 32 * 1024,
   /** The maximum size of one gossipsub frame. A frame can carry several gossip messages that a peer requested together. */
   rpcBytesMax: mebibyte,
   /**
-   * The maximum bytes of outgoing gossip queued for one neighbour. Above the limit, the stream is closed, and the neighbour catches up at
-   * its next sync.
+   * The maximum bytes of outgoing gossip queued for one neighbour. Above the limit, routine messages are dropped first. The neighbour
+   * catches up at its next sync.
    */
   unsentBytesMax: 4 * mebibyte,
   /** The maximum number of gossip messages validated concurrently: per neighbour, and in total. */
   judgingPerPeerMax: 16,
   judgingMax: 64,
-  /** The maximum number of one neighbour's messages that can be queued for validation. Further messages are ignored. */
-  waitingPerPeerMax: 1024,
+  /** The maximum number of one neighbour's messages of each priority that can wait for validation. A sync fetches further ones. */
+  waitingPerPeerMax: 4096,
   waitingBytesPerPeerMax: 2 * mebibyte,
   /**
    * Limits on messages that wait for missing trust documents (§5): count per neighbour, total count, bytes, and waiting time. A waiting

@@ -71,6 +71,7 @@ export async function createOverlayParts(
     identity: init.identity,
     listen: init.listen,
     ...own,
+    links: true,
     topics: [headTopicName(init.network), announcementTopicName(init.network)],
     sameMachine,
     connectionGater: limiter.gater,

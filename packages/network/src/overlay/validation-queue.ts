@@ -16,6 +16,9 @@ interface OfPeer {
   readonly waiting: Waiting[]
 }
 
+/** The event loop serves calls after this many validations, which take about five milliseconds. */
+const begunPerTickMax = 16
+
 /**
  * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours take turns, so a flood delays only the
  * sender's own messages. Each neighbour's queue is limited in length and in bytes.
@@ -24,6 +27,7 @@ export class ValidationQueue {
   readonly #limits: Limits
   readonly #peers = new Map<string, OfPeer>()
   #running = 0
+  #begunInTick = 0
 
   constructor(limits: Limits = gossipLimits) {
     this.#limits = limits
@@ -48,7 +52,7 @@ export class ValidationQueue {
   }
 
   #next(): void {
-    while (this.#running < this.#limits.judgingMax) {
+    while (this.#running < this.#limits.judgingMax && this.#begunInTick < begunPerTickMax) {
       const turn = this.#firstReady()
       if (turn === undefined) return
       const [peer, ofPeer] = turn
@@ -59,8 +63,14 @@ export class ValidationQueue {
       ofPeer.bytes -= bytes
       ofPeer.running++
       this.#running++
+      if (this.#begunInTick++ === 0) setImmediate(() => this.#endTick())
       begin()
     }
+  }
+
+  #endTick(): void {
+    this.#begunInTick = 0
+    this.#next()
   }
 
   #firstReady(): [string, OfPeer] | undefined {

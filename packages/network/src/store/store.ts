@@ -130,8 +130,13 @@ export class Store {
     return read
   }
 
-  async writeAnnouncement({ peer, envelope, ...fields }: StoredAnnouncement): Promise<void> {
-    await this.#put('announcements', peer, encodeRecord(peer, fields, envelope), false)
+  /** Stores announcements in one write, without flushing. */
+  async writeAnnouncements(announcements: readonly StoredAnnouncement[]): Promise<void> {
+    const changes = announcements.map(({ peer, envelope, ...fields }): Change => [
+      keyIn('announcements', peer),
+      encodeRecord(peer, fields, envelope)
+    ])
+    await onDisk(this.#path, () => this.#db.write(changes, { sync: false }))
   }
 
   async dropAnnouncement(peer: string): Promise<void> {

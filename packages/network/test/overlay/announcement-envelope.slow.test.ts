@@ -40,7 +40,14 @@ test('a relaying peer can neither replace nor remove the certificate of an annou
   expect(completeEnvelope(short, () => renewed)).toEqual(next)
   expect(completeEnvelope(short, () => old)).toBeUndefined()
   for (const forged of [short, Buffer.concat([short, old.subarray(short.length)])])
-    expect(await openAnnouncement(forged, network)).toMatchObject({ verdict: 'reject', code: 'BadSignature' })
+    expect(openAnnouncement(forged, network)).toMatchObject({ verdict: 'reject', code: 'BadSignature' })
+})
+
+test('a change of any byte makes an envelope invalid, so that no announcement has two encodings', async () => {
+  const envelope = await seal(1, 'AAAA')
+  expect(openAnnouncement(envelope, network).verdict).toBe('accept')
+  const verdicts = Array.from(envelope, (byte, i) => openAnnouncement(envelope.with(i, byte ^ 0x80), network).verdict)
+  expect(new Set(verdicts)).toEqual(new Set(['reject']))
 })
 
 test('a member gossips its certificate once, and a receiver keeps whole envelopes without a sync', async () => {

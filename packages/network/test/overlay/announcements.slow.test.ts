@@ -49,14 +49,14 @@ test('among many live peers, a new reason for a wait is not worth an announcemen
     const announcement = { ...statement, peer: `peer ${i}` }
     roster.observe({ announcement, heardMonoMs: 0, admission: certificate }, false, 0)
   }
-  announcements.announce(contentAt(1))
-  await until(() => announcements.own() !== undefined, 'the peer announces itself')
   const waiting = (reason: string) =>
     contentAt(1, { versions: [{ version: 2, chainId: '0'.repeat(16), phase: 'waiting', reason }] })
-  for (const reason of ['first', 'second', 'third']) announcements.announce(waiting(reason))
+  announcements.announce(waiting('first'))
+  await until(() => announcements.own() !== undefined, 'the peer announces itself')
+  for (const reason of ['second', 'third']) announcements.announce(waiting(reason))
   announcements.announce(contentAt(2))
   await until(() => readStoredAnnouncement(announcements.own()!)?.floor === 2, 'the peer announces its upgrade')
-  expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(3)
+  expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(2)
 })
 
 test('among forty peers, an upgrade takes three announcements, and a phase or a slow download that lasts is announced later', async () => {
@@ -66,6 +66,7 @@ test('among forty peers, an upgrade takes three announcements, and a phase or a 
   const publisher = new AnnouncementPublisher({
     ...{ network, identity, peer: statementOf(identity).peer, bootEpoch: 1, rates: defaultRates },
     ...{ log: pino({ level: 'silent' }), now: () => nowMs, livePeers: () => 39, keepEpoch: () => Promise.resolve() },
+    place: () => 0,
     run: { describe: () => undefined } as unknown as RunRecord,
     publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))
   })
@@ -147,7 +148,7 @@ test('a sync does not check the signatures of announcements that are already kno
   const key = await generateKeyPair('Ed25519')
   const signedBy = (signer: PrivateKey, seq: number) => sealAnnouncement(statementOf(key, { seq }), signer)
   await announcements.submit(await signedBy(key, 1), 'x')
-  const forger = await generateKeyPair('Ed25519')
+  const forger = { publicKey: key.publicKey, sign: () => new Uint8Array(64) } as unknown as PrivateKey
   expect(await announcements.hearFrom('x', await signedBy(forger, 1), 0)).toMatchObject({ code: 'Known' })
   expect(await announcements.hearFrom('x', await signedBy(forger, 2), 0)).toMatchObject({ verdict: 'reject' })
 })

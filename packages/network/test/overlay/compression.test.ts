@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { deflateRawSync } from 'node:zlib'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { compress, decompress } from '../../src/overlay/compression.js'
+import { compress, createFrameDecoder, createFrameEncoder, decompress } from '../../src/overlay/compression.js'
 
 const bytesMax = 10_000
 
@@ -29,4 +29,30 @@ test.each([
 ])('a message that %s is not unpacked', (_, bytes) => {
   expect(decompress(packed, bytesMax)).toHaveLength(1000)
   expect(decompress(bytes, bytesMax)).toBe(bytes)
+})
+
+test('the frames of a stream arrive unchanged, however long or repetitive they are', () => {
+  fc.assert(
+    fc.property(fc.array(fc.tuple(fc.json(), fc.nat(3000))), frames => {
+      const [encode, decode] = [createFrameEncoder(), createFrameDecoder(Infinity)]
+      return frames
+        .map(([text, times]) => Buffer.from(text.repeat(times)))
+        .every(each => each.equals(decode(encode(each))))
+    })
+  )
+})
+
+test('a frame does not repeat the text of an earlier frame', () => {
+  const encode = createFrameEncoder()
+  const plain = randomBytes(800)
+  expect([encode(plain).length > 800, encode(plain).length]).toEqual([true, 100])
+})
+
+test.each([
+  ['grows too much', deflateRawSync(Buffer.concat([randomBytes(200)], bytesMax))],
+  ['is tiny', deflateRawSync(Buffer.alloc(1))],
+  ['is above the limit', deflateRawSync(hex)],
+  ['is cut short', deflateRawSync(hex.subarray(0, 1000)).subarray(0, -1)]
+])('a frame that %s is refused', (_, bytes) => {
+  expect(() => createFrameDecoder(bytesMax)(bytes)).toThrow(/larger than|too short|unexpected end/)
 })

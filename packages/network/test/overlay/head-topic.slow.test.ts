@@ -104,7 +104,7 @@ test('limits how many messages of one neighbour can wait for documents, to leave
   const heads = new HeadTopic({
     overlay: {
       topic(init) {
-        validate = (data, from) => init.validate(data, from)
+        validate = async (data, from) => init.receive(data, from)!.validate()
         return { publish: async () => 0, subscribers: () => [] }
       },
       neighbours: () => new Set<string>()
@@ -143,7 +143,7 @@ test('gossip leaves out the descriptor of a program, and a peer fetches it befor
   const heads = new HeadTopic({
     overlay: {
       topic(init) {
-        validate = () => init.validate(message, 'a member')
+        validate = async () => init.receive(message, 'a member')!.validate()
         return { publish: async () => 0, subscribers: () => [] }
       },
       neighbours: () => new Set<string>()

@@ -27,7 +27,13 @@ async function start(init: Partial<OverlayInit>) {
     stream.addEventListener('message', ({ data }) => void (received.bytes += data.byteLength))
   )
   const validate = async () => accept(received.messages++)
-  const topic = init.announce ? undefined : overlay.topic({ topic: headTopicName(network), bytesMax: 9, validate })
+  const topic = init.announce
+    ? undefined
+    : overlay.topic({
+        topic: headTopicName(network),
+        bytesMax: 9,
+        receive: () => ({ priority: 'routine', validate })
+      })
   await overlay.start()
   onTestFinished(() => overlay.stop())
   return { overlay, id: overlay.peerId, received, topic }
@@ -118,7 +124,7 @@ test('a direct connection replaces a relayed one, and gossip goes on in both dir
     [one, other],
     [other, one]
   ] as const) {
-    const gossip = async () => from.topic!.publish(randomBytes(9)).then(() => to.received.messages)
+    const gossip = async () => from.topic!.publish(randomBytes(9), 'routine').then(() => to.received.messages)
     await expect.poll(gossip, { timeout: 20_000, interval: 200 }).toBeGreaterThan(0)
   }
 })

@@ -47,3 +47,13 @@ test('passes on results and errors, and continues after an error', async () => {
   await expect(queue.judge('a', 1, () => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full')
   for (let i = 0; i < 10; i++) expect(await queue.judge('a', 1, () => Promise.resolve(i))).toBe(i)
 })
+
+test('lets the event loop run during a backlog', async () => {
+  const queue = new ValidationQueue()
+  let validated = 0
+  const all = Array.from({ length: 1000 }, async () => queue.judge('a', 1, async () => validated++))
+  await new Promise(resolve => setImmediate(resolve))
+  expect(validated).toBeLessThan(50)
+  await Promise.all(all)
+  expect(validated).toBe(1000)
+})

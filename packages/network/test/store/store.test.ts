@@ -34,8 +34,8 @@ test('keeps the trusted documents in order, and deletes those that are no longer
 test('keeps announcements, peers and values', async () => {
   const store = await Store.open(path)
   const announcement = { peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 }
-  await store.writeAnnouncement(announcement)
-  await store.writeAnnouncement({ ...announcement, receivedAtMs: 6 })
+  await store.writeAnnouncements([announcement])
+  await store.writeAnnouncements([{ ...announcement, receivedAtMs: 6 }])
   const known = [{ peer: 'p', addresses: ['/ip4/127.0.0.1/tcp/1'], lastSeenMs: 3 }]
   await store.writeKnownPeers(known)
   await store.writeValue('k', bytes('v'))
@@ -53,7 +53,7 @@ test('names a damaged or moved record, but skips a damaged announcement', async 
   const hash = sha256Hex('targets')
   const store = await Store.open(path)
   await store.writeTrust(trusted('targets'))
-  await store.writeAnnouncement({ peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 })
+  await store.writeAnnouncements([{ peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 }])
   await store.writeValue('a', bytes('1'))
   await store.close()
 

@@ -95,7 +95,7 @@ async function storeAnnouncement(
   network: string,
   { envelope, ageMs }: CarriedAnnouncement
 ): Promise<Verdict<Announcement>> {
-  const opened = await openAnnouncement(envelope, network)
+  const opened = openAnnouncement(envelope, network)
   if (opened.verdict !== 'accept') return opened
   const statement = opened.value
   const { peer, running } = statement
@@ -108,12 +108,14 @@ async function storeAnnouncement(
   const admission = checker.judge(statement)
   if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
   if (!countsAt(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
-  await store.writeAnnouncement({
-    peer,
-    envelope,
-    ...running,
-    receivedAtMs: nowMs,
-    silentSinceMs: toSilentSinceMs(ageMs, nowMs)
-  })
+  await store.writeAnnouncements([
+    {
+      peer,
+      envelope,
+      ...running,
+      receivedAtMs: nowMs,
+      silentSinceMs: toSilentSinceMs(ageMs, nowMs)
+    }
+  ])
   return opened
 }

@@ -1,5 +1,5 @@
 // All code that relies on the internals of libp2p and its modules: it reads private fields, overwrites methods, or uses inner components.
-// A function does nothing if its private field is missing, so a peer keeps running with an unexpected version. private-fields.test.ts
+// Most functions do nothing if their private field is missing, so a peer keeps running with an unexpected version. private-fields.test.ts
 // fails in that case.
 
 import { Socket } from 'node:net'
@@ -10,6 +10,7 @@ import {
   type Connection,
   type ConnectionEncrypter,
   type MessageStream,
+  type PeerId,
   type Stream,
   type StreamHandler,
   type StreamMuxer,
@@ -155,25 +156,99 @@ export function limitWindow(stream: YamuxStream, bytesMax: number): void {
 
 interface Gossipsub {
   readonly seenCache?: { readonly entries?: Map<string, unknown> }
-  readonly fastMsgIdCache?: { readonly entries?: Map<string, { readonly value?: string }> }
   getScore?(peer: string): number
   emitGossip?: (peers: unknown) => void
   /** The offers that wait for the next frame to each neighbour. */
   readonly gossip?: Map<string, unknown>
   sendRpc?: (peer: string, frame: GossipFrame) => boolean
+  handleReceivedRpc?: (peer: PeerId, frame: GossipFrame) => Promise<void>
+  pipePeerReadStream?: (peer: PeerId, input: GossipInput) => Promise<void>
+  readonly protocols?: string[]
+  readonly streamsOutbound?: ReadonlyMap<string, GossipOutput>
 }
 
-interface GossipFrame {
+/** One frame of the gossipsub protocol, which calls it an RPC. */
+export interface GossipFrame {
   readonly subscriptions: readonly unknown[]
-  readonly messages: readonly unknown[]
-  readonly control?: Partial<Record<'graft' | 'prune' | 'iwant', readonly unknown[]>>
+  readonly messages: ReadonlyArray<{ readonly topic: string; readonly data?: Uint8Array }>
+  readonly control?: Partial<Record<'graft' | 'prune' | 'iwant', readonly unknown[]>> & {
+    readonly ihave?: ReadonlyArray<{ readonly messageIDs: readonly Uint8Array[] }>
+  }
 }
 
-/** Makes gossipsub forget a received message, so that it checks the next copy. `fastId` is the result of its `fastMsgIdFn`. */
-export function forgetGossip(pubsub: object, fastId: string): void {
-  const { seenCache, fastMsgIdCache }: Gossipsub = pubsub
-  seenCache?.entries?.delete(fastMsgIdCache?.entries?.get(fastId)?.value ?? '')
-  fastMsgIdCache?.entries?.delete(fastId)
+/** The stream on which gossipsub sends its frames to one neighbour. */
+export interface GossipOutput {
+  readonly rawStream: Pick<Stream, 'protocol' | 'writableNeedsDrain' | 'writeStatus'>
+  push: (frame: Uint8Array) => void
+}
+
+interface GossipInput {
+  readonly rawStream: Stream
+  source: AsyncIterable<{ subarray(): Uint8Array }>
+}
+
+/** A layer between gossipsub and its streams. */
+export interface GossipLayer {
+  /** A protocol that gossipsub prefers to its own. Its streams carry each frame through an encoder and a decoder. */
+  readonly protocol: string
+  createEncoder(): (frame: Uint8Array) => Uint8Array
+  /** If the decoder throws, its stream is reset. */
+  createDecoder(): (bytes: Uint8Array) => Uint8Array
+  /** Runs once for each outbound stream, whatever its protocol. The result gets the frames for that neighbour, and sees those from it. */
+  createLink(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
+  /** Converts each received frame, before the link and gossipsub see it. */
+  convertReceived(frame: GossipFrame): GossipFrame
+}
+
+interface FrameLink {
+  send(frame: GossipFrame): boolean
+  noteReceived(frame: GossipFrame): void
+}
+
+/** Puts a layer below gossipsub. Call it before the start. Throws if a private field is missing. */
+export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
+  const gossipsub: Gossipsub = pubsub
+  const { protocols, streamsOutbound } = gossipsub
+  const send = gossipsub.sendRpc?.bind(pubsub)
+  const handle = gossipsub.handleReceivedRpc?.bind(pubsub)
+  const read = gossipsub.pipePeerReadStream?.bind(pubsub)
+  invariant(!!(protocols && streamsOutbound && send && handle && read), 'gossipsub has the fields that a layer needs')
+  protocols.unshift(layer.protocol)
+  const links = new WeakMap<GossipOutput, FrameLink>()
+  const findLink = (peer: string): FrameLink | undefined => {
+    const output = streamsOutbound.get(peer)
+    if (output === undefined || links.has(output)) return output && links.get(output)
+    const [push, encode] = [output.push.bind(output), layer.createEncoder()]
+    if (output.rawStream.protocol === layer.protocol) output.push = frame => push(encode(frame))
+    const link = layer.createLink(output.rawStream, frame => streamsOutbound.get(peer) === output && send(peer, frame))
+    links.set(output, link)
+    return link
+  }
+  gossipsub.sendRpc = (peer, frame) => findLink(peer)?.send(frame) ?? false
+  gossipsub.handleReceivedRpc = (peer, received) => {
+    const frame = layer.convertReceived(received)
+    findLink(peer.toString())?.noteReceived(frame)
+    return handle(peer, frame)
+  }
+  gossipsub.pipePeerReadStream = (peer, input) => {
+    if (input.rawStream.protocol === layer.protocol) input.source = decodeFrames({ ...input }, layer.createDecoder())
+    return read(peer, input)
+  }
+}
+
+async function* decodeFrames({ source, rawStream }: GossipInput, decode: Wrap<Uint8Array>) {
+  try {
+    for await (const bytes of source) yield decode(bytes.subarray())
+  } catch (thrown) {
+    rawStream.abort(thrown as Error)
+    throw thrown
+  }
+}
+
+/** Makes gossipsub forget a received message, so that it checks the next copy. `id` is the result of its `msgIdToStrFn`. */
+export function forgetGossip(pubsub: object, id: string): void {
+  const { seenCache }: Gossipsub = pubsub
+  seenCache?.entries?.delete(id)
 }
 
 /** Returns the score that gossipsub gives a neighbour. */
@@ -192,7 +267,7 @@ export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
 
 /**
  * Sends gossipsub's messages and offers only to the neighbours that `mayGet` accepts. The others still get subscriptions, requests and changes of
- * the mesh, so gossip flows as soon as they are accepted. Unlike the other functions, it throws if a private field is missing.
+ * the mesh, so gossip flows as soon as they are accepted. It throws if a private field is missing.
  */
 export function gateGossip(pubsub: object, mayGet: (peer: string) => boolean): void {
   const gossipsub: Gossipsub = pubsub

@@ -35,7 +35,7 @@ async function startNode() {
       identify: identify(),
       pubsub: gossipsub({
         globalSignaturePolicy: 'StrictNoSign',
-        fastMsgIdFn: () => 'fast id',
+        msgIdToStrFn: () => 'id',
         idontwantMinDataSize: Infinity,
         scoreParams: { appSpecificScore: () => 7, appSpecificWeight: 1 }
       })
@@ -117,7 +117,7 @@ test('gossipsub checks a second copy of a forgotten message, and reports scores'
     await expect.poll(subscribers, patience).toEqual([copies, 1])
     await sender.pubsub.publish('topic', Uint8Array.of(1))
     await expect.poll(() => validate, patience).toHaveBeenCalledTimes(copies)
-    fields.forgetGossip(pubsub, 'fast id')
+    fields.forgetGossip(pubsub, 'id')
     expect(fields.gossipScoreOf(pubsub, sender.node.peerId.toString())).toBe(7)
   }
 })

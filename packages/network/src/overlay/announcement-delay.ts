@@ -1,0 +1,138 @@
+// Every peer verifies every announcement, so a member of a large network should announce a release only three times: ready, upgrading and
+// committed. All other changes wait, and usually leave with one of these. A member's *rank* is the number of live peers ahead of it in the
+// roll-out. The first members announce soonest, because all others wait for them, and operators watch them (§13).
+
+import {
+  comparePhases,
+  decisivePartOf,
+  listTrouble,
+  occupiesLimit,
+  type AnnouncementContent,
+  type Phase
+} from '@instar/core'
+
+type Progress = AnnouncementContent['versions'][number]
+
+/** For each kind of change, the part of an announcement that it concerns. The first kind whose part differs applies. */
+const parts = {
+  /** The member begins or ends an upgrade, fails, loses its service, or is in a group with a limit. */
+  urgent: content => [
+    [content.floor, content.updates?.committed, content.served === undefined, content.slot],
+    listTrouble(content).map(({ version, phase, afterResume, isExcused }) => [version, phase, afterResume, isExcused]),
+    listStandings(content, ({ phase }) => occupiesLimit(phase) || phase === 'committed' || content.slot !== undefined),
+    content.slot && [content.running, content.served]
+  ],
+  /** All members make this change at about the same time: a version is ready, blocked, paused, stopped or retired. */
+  shared: content => [content.served, listStandings(content, () => true)],
+  /** A step before a version is ready. That includes a block, because a slow download blocks many peers at once, and usually ends soon. */
+  step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [decisivePartOf(each)])),
+  /** A change of any field that no other kind names, such as the labels. */
+  slow: ({ versions, updates: _, ...content }) => [
+    Object.entries(content).filter(([key]) => !detailFields.has(key)),
+    versions.map(each => each.keepsCrashing),
+    // A scheduling function reads the load of the peers in its groups.
+    content.groups.length > 0 && content.load
+  ],
+  /** The trial has begun, or the load or a field for display has changed. */
+  detail: ({ steps: _, ...content }) => ({
+    ...content,
+    updates: undefined,
+    versions: listProgress(content).map(({ reason: _reason, wait: _wait, code, phase, ...rest }) => [
+      phase === 'waiting' ? 'introduced' : phase,
+      code === 'evaluating' ? undefined : code,
+      rest
+    ])
+  }),
+  /** Only the reason for a wait has changed. Each commit changes the reason of every waiting peer. */
+  explanation: content => content
+} satisfies Record<string, (content: AnnouncementContent) => unknown>
+
+/** How much a change matters to other peers. */
+export type Change = keyof typeof parts
+
+const detailFields: ReadonlySet<string> = new Set<keyof AnnouncementContent>([
+  'running',
+  'accepted',
+  'load',
+  'coverage',
+  'differences',
+  'steps'
+])
+
+/** Returns the kind of a change, or undefined if both contents are equal. */
+export function classifyChange(
+  before: AnnouncementContent | undefined,
+  after: AnnouncementContent
+): Change | undefined {
+  return (Object.keys(parts) as Change[]).find(change => differsIn(parts[change], before, after))
+}
+
+/** Whether a phase has changed, or another field that gates read. Such a change has the higher rate limit. */
+export function isDecisiveChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
+  return differsIn(each => [each.running, each.served, listProgress(each).map(decisivePartOf)], before, after)
+}
+
+/** With at most this many other peers, announcements cost too little to hold any back. */
+const fewPeers = 4
+/** This is 500 announcements a second. The longest delay stays below `patienceMs`, after which waves pass over a peer that is not ready. */
+const sharedDelay = { msPerPeer: 2, msMax: 20_000 }
+const stepDelay = { msPerPeer: 1000, msMax: 60_000 }
+const detailDelay = { msPerRank: 10_000, msMax: 20 * 60_000 }
+const explanationMsPerPeer = 3000
+
+/**
+ * Returns how many milliseconds a change waits for a later one that replaces it.
+ *
+ * @param place the member's position in the roll-out, from 0 to 1
+ */
+export function delayOfChange(change: Change, livePeers: number, place: number): number {
+  const peers = Math.max(0, livePeers - fewPeers)
+  const stepMs = Math.min(stepDelay.msMax, peers * stepDelay.msPerPeer)
+  const explanationMs = peers * explanationMsPerPeer
+  const byRankMs = Math.max(stepMs, Math.round(place * peers * detailDelay.msPerRank))
+  switch (change) {
+    case 'urgent':
+    case 'slow':
+      return 0
+    case 'shared':
+      return Math.round(place * Math.min(sharedDelay.msMax, peers * sharedDelay.msPerPeer))
+    case 'step':
+      return stepMs
+    case 'detail':
+      return Math.min(byRankMs, detailDelay.msMax, explanationMs)
+    case 'explanation':
+      return explanationMs
+  }
+}
+
+function differsIn(
+  select: (content: AnnouncementContent) => unknown,
+  before: AnnouncementContent | undefined,
+  after: AnnouncementContent
+): boolean {
+  return before === undefined || JSON.stringify(select(before)) !== JSON.stringify(select(after))
+}
+
+/** Schedules of other peers treat each of these phases like the one that it maps to. */
+const sameStanding: Partial<Record<Phase, Phase>> = {
+  waiting: 'introduced',
+  draining: 'preparing',
+  transforming: 'preparing',
+  activating: 'preparing',
+  trial: 'preparing'
+}
+
+/** Returns for the selected versions only whether each is ready, upgrading, committed, failed, stopped or blocked. */
+function listStandings(content: AnnouncementContent, isSelected: (progress: Progress) => boolean): unknown[] {
+  return listProgress(content)
+    .filter(each => isReady(each) && isSelected(each))
+    .map(each => decisivePartOf({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
+}
+
+function listProgress({ versions, updates }: AnnouncementContent): Progress[] {
+  return [...versions, ...(updates?.versions ?? [])]
+}
+
+function isReady({ phase }: Progress): boolean {
+  return comparePhases(phase, 'introduced') >= 0
+}
