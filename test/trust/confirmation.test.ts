@@ -7,6 +7,7 @@ import {
   acceptInvitation,
   confirmCertificate,
   createInvitation,
+  emptyTrust,
   judgeCertificate
 } from '../../packages/signer/src/index.js'
 import { excludedPath, revokedPath } from '../../packages/signer/src/metadata/admission.js'
@@ -48,6 +49,15 @@ it('a confirmation fits no other certificate', async () => {
   const read = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString()) as object
   const other = await acceptInvitation(bearer, { network, peer: thief.peer, nowMs })
   expect(inTenYears(Buffer.from(JSON.stringify({ ...read(confirmed), ...read(other) })))).toBe('BadSignature')
+})
+
+it('a verified invitation does not vouch for a changed copy, or under other admission keys', () => {
+  const text = Buffer.from(confirmed).toString()
+  const [sig] = /[0-9a-f]{128}/.exec(Buffer.from(bearer.document).toString())!
+  expect(inTenYears(confirmed)).toBe('accept')
+  expect(inTenYears(Buffer.from(text.replace(sig, '0'.repeat(128))))).toBe('BadSignature')
+  expect(inTenYears(Buffer.from(text.replace(witness.peer, thief.peer)))).toBe('BadSignature')
+  expect(inTenYears(confirmed, emptyTrust(network))).toBe('NeedsNewerTrust')
 })
 
 it.each([

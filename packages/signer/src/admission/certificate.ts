@@ -1,6 +1,6 @@
 import { accept, ignore, peerIdText, reject, toIsoTime, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { createPublicKeyOf, verifies } from '../metadata/public-key.js'
+import { verifies } from '../metadata/public-key.js'
 import { field, type JsonObject } from '../metadata/canonical.js'
 import { admissionOf } from '../trust/reading.js'
 import type { TrustState } from '../trust/state.js'
@@ -11,7 +11,13 @@ import {
   verifyByRole,
   type AdmissionEnvelope
 } from './envelope.js'
-import { readInvitation, type Invitation } from './invitation.js'
+import type { Invitation } from './invitation.js'
+import {
+  findWitnessKey,
+  shareInvitation,
+  termsOfSharedInvitation,
+  verifySharedInvitation
+} from './shared-invitations.js'
 import { clockToleranceMs, flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
 
 // A peer signs its own certificate with the key of an invitation, so it could backdate the certificate after the invitation has expired.
@@ -65,14 +71,18 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
   if (invitation.verdict !== 'accept') return invitation
   const confirmation = confirmationSchema.safeParse(field(shape.value, 'confirmation'))
   if (!confirmation.success) return reject('NotACertificate', `its confirmation: ${flawOf(confirmation.error)}`)
-  return accept({ certificate: certificate.value, invitation: invitation.value, confirmation: confirmation.data })
+  return accept({
+    certificate: certificate.value,
+    invitation: shareInvitation(invitation.value),
+    confirmation: confirmation.data
+  })
 }
 
 /** Reads and checks the fields of a certificate. Does not check signatures. */
 export function readCertificate({ certificate, invitation, confirmation }: CertificateParts): Verdict<Certificate> {
   const own = readTerms(certificate.signed)
   if (own.verdict !== 'accept' || invitation === undefined) return own
-  const through = readInvitation(invitation)
+  const through = termsOfSharedInvitation(invitation)
   if (through.verdict !== 'accept') return through
   const flaw = excessOverInvitation(own.value, through.value)
   if (flaw !== undefined) return reject('NotACertificate', flaw)
@@ -115,7 +125,8 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
   const parts = splitCertificate(bytes, trusted.network)
   if (parts.verdict !== 'accept') return parts
   const { certificate, invitation } = parts.value
-  const byRole = verifyByRole(trusted, invitation ?? certificate)
+  const byRole =
+    invitation === undefined ? verifyByRole(trusted, certificate) : verifySharedInvitation(trusted, invitation)
   if (byRole.verdict !== 'accept') return byRole
   if (invitation !== undefined) {
     const byBearer = verifyByBearer(certificate, invitation)
@@ -133,18 +144,9 @@ export function confirmedBytes({ certificate, invitation }: CertificateParts): U
   return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
 }
 
-const base58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
-
 function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
-  // A peer id is the peer's Ed25519 public key after a fixed prefix, in base 58.
-  const id = Array.from(peer).reduce((sum, digit) => sum * 58n + BigInt(base58.indexOf(digit)), 0n)
-  const key = /^2408011220(.{64})$/.exec(id.toString(16))?.[1] ?? ''
-  try {
-    return verifies(createPublicKeyOf('ed25519', key), confirmedBytes(parts), parts.confirmation?.sig ?? '')
-  } catch {
-    // The id contains no valid key, so no signature matches it.
-    return false
-  }
+  const key = findWitnessKey(peer)
+  return key !== undefined && verifies(key, confirmedBytes(parts), parts.confirmation?.sig ?? '')
 }
 
 /** Drops the confirmation of a revoked witness. A thief of that peer's key could otherwise use expired tickets for ever. */
@@ -168,7 +170,7 @@ export function compareCertificates(a: Certificate, b: Certificate): number {
 }
 
 function verifyByBearer(certificate: AdmissionEnvelope, envelope: AdmissionEnvelope): Verdict<undefined> {
-  const invitation = readInvitation(envelope)
+  const invitation = termsOfSharedInvitation(envelope)
   if (invitation.verdict !== 'accept') return invitation
   const { key } = invitation.value
   const [signature, ...others] = certificate.signatures

@@ -88,9 +88,9 @@ function keyObjectOf(key: PublicKey): KeyObject {
     object =
       key.scheme === 'ed25519'
         ? createPublicKey({
-            key: Buffer.concat([spkiPrefix.ed25519, Buffer.from(key.public, 'hex')]),
-            format: 'der',
-            type: 'spki'
+            // Node imports a JWK much faster than DER.
+            key: { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(key.public, 'hex').toString('base64url') },
+            format: 'jwk'
           })
         : createPublicKey(key.public)
     keyObjects.set(key, object)
