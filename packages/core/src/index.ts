@@ -404,6 +404,7 @@ export {
   exclusionReason,
   type RosterEntry
 } from './roster/entry.js'
+export { findEarlyPlan } from './lifecycle/serve-first.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { placeOf } from './roster/roll-out-position.js'
 export { firstOf } from './roster/sorted-list.js'

@@ -12,7 +12,7 @@ import {
 import { encodeMembers, type ListedMember } from '@instar/simulator-runtime/host'
 
 export interface MemberWatchInit {
-  readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'>
+  readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }
   readonly ownAdmission: () => Admission
   readonly now: () => Now
   /** Runs when `current` has a new result. */
@@ -50,8 +50,13 @@ export class MemberWatch {
     this.#init = init
   }
 
-  /** Returns the encoded list for a host. The first call starts the watch. */
+  /** Returns the encoded list for a host, or an empty text while the roster is being loaded. The first call starts the watch. */
   current(): string {
+    if (this.#init.state().isLoadingRoster === true) {
+      // The first call after the load must scan at once.
+      this.#log = undefined
+      return ''
+    }
     // A new version can bring a new name of a class, which its code must find from the start.
     if (this.#log !== this.#init.state().log) this.#scan()
     return this.#encoded
@@ -79,6 +84,7 @@ export class MemberWatch {
 
   #scan(): void {
     this.#scansAtMs = Infinity
+    if (this.#init.state().isLoadingRoster === true) return
     if (!this.#init.signal.aborted) this.#scanAfter(scanEveryMs)
     const { log } = this.#init.state()
     const now = this.#init.now()

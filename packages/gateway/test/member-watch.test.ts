@@ -33,8 +33,18 @@ function watchAs(own: Admission) {
   }
   const ids = (className: string, group?: string) =>
     new MemberList(watch.current()).select(className, group).map(each => each.id)
-  return { now, hear, ids }
+  return { now, hear, ids, state }
 }
+
+test('has no list while the roster is being loaded, and the whole list right afterwards', () => {
+  const { hear, ids, state } = watchAs(certificate)
+  state.isLoadingRoster = true
+  hear('a', {})
+  expect(() => ids('Counter1')).toThrow('still loading')
+  hear('b', {})
+  state.isLoadingRoster = false
+  expect(ids('Counter1')).toEqual(['a', 'b', 'self'])
+})
 
 test('lists members under every name of their class, with the class and groups that their certificates allow', () => {
   const { hear, ids } = watchAs(certificate)

@@ -411,6 +411,7 @@ export class HostRuntime {
   }
 
   #followMembers(): void {
+    if (!this.#members.isKnown) return
     const asked = this.#code?.object.onMembersChanged
     const watched = asked && { method: asked.method, hash: this.#members.hashOf(asked.classNames) }
     this.#accepting()?.timers.followMembers(watched)

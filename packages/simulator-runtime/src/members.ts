@@ -32,9 +32,14 @@ export class MemberList {
   #classes: readonly ClassMembers[] | undefined
   readonly #selections = new Map<string, readonly Member[]>()
 
-  /** @param encoded a result of {@link encodeMembers} */
+  /** @param encoded a result of {@link encodeMembers}, or an empty text while the peer loads its roster */
   constructor(encoded: string) {
     this.#encoded = encoded
+  }
+
+  /** False while the peer loads its roster. The other methods then throw. */
+  get isKnown(): boolean {
+    return this.#encoded !== ''
   }
 
   /** Returns the result of `ctx.members`. It is frozen, and sorted by id. */
@@ -64,6 +69,10 @@ export class MemberList {
   }
 
   #membersOf(className: string): readonly ListedMember[] {
+    if (!this.isKnown)
+      throw new Error(
+        'The peer is still loading its members. Write ctx.members(…) with a dot, so that the service starts after the load.'
+      )
     this.#classes ??= (JSON.parse(this.#encoded) as ClassMembers[]).map(({ names, members }) => ({
       names,
       members: members.toSorted((a, b) => (a.id < b.id ? -1 : 1))

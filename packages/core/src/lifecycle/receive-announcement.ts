@@ -2,6 +2,7 @@ import { decisivePartOf } from '../announcement/announcement.js'
 import { isLive, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
 import type { Fact } from '../state/input.js'
+import { isDeciding } from '../state/state.js'
 import { wakeAtWall, type Turn } from '../state/turn.js'
 
 /** Stores the announcement of another peer, if it is newer than the known one. */
@@ -13,7 +14,7 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   const heardMonoMs = now.monoMs - fact.ageMs
   // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.
   // The exception is an announcement that is restored at startup, because it arrived in an earlier run.
-  const isRestored = !state.started && before === undefined
+  const isRestored = !isDeciding(state) && before === undefined
   // Only the announcements of admitted peers are stored.
   if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
     state.slots.onceAdmitted.add(announcement.peer)
@@ -69,7 +70,7 @@ export function watchCertificateValidity(turn: Turn): void {
 
 /** Deletes the peers that have departed (§14). Runs at most once every `lookEveryMs`. */
 export function maybeForgetDeparted({ state, now, effects }: Turn): void {
-  if (!state.started || now.monoMs < state.forgetMonoMs) return
+  if (!isDeciding(state) || now.monoMs < state.forgetMonoMs) return
   const { departedAfterMs, lookEveryMs } = state.config.timing
   state.forgetMonoMs = now.monoMs + lookEveryMs
   const peers = state.roster.forgetDeparted(departedAfterMs, now)

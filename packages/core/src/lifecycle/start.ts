@@ -52,8 +52,9 @@ import { defined } from '../primitives/defined.js'
 export function startBoot(turn: Turn, boot: Extract<Fact, { fact: 'start' }>): void {
   const { state } = turn
   state.started = true
+  state.isLoadingRoster = boot.isLoadingRoster === true
   state.epoch = boot.epoch
-  state.startedMonoMs = state.host.startingMonoMs = turn.now.monoMs
+  state.startedMonoMs = state.downtime.sinceMonoMs = state.host.startingMonoMs = turn.now.monoMs
   state.downtime.ms = 0
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles) state.bundles.set(bundle, { status: 'ready', ...unattempted, cause: undefined })

@@ -28,8 +28,9 @@ import { endRehearsals, stateRehearsed } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
 import { maybeJoin, recordSyncedPeer } from './join.js'
 import { runRules, type Rule } from './run-rules.js'
+import { endRosterLoad, maybeServeFirst } from './serve-first.js'
 import { startBoot } from './start.js'
-import { hasJoined, type PeerState } from '../state/state.js'
+import { hasJoined, isDeciding, type PeerState } from '../state/state.js'
 import { databasesChecked, driveOutage } from './trial/database-outage.js'
 import { endFirstStart } from './trial/first-start.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
@@ -70,7 +71,7 @@ export function step(state: PeerState, input: Input): Step {
     !isAboutPeers || isAboutGroup(state, input) || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
   let isSettled = true
   if (!isNews && input.now.monoMs < state.idleUntilMonoMs) wakeAtMono(turn, state.idleUntilMonoMs)
-  else if (state.started) {
+  else if (isDeciding(state)) {
     tallies.watchReads(input.now)
     isSettled = runRules(turn, rulesOf)
     state.idleUntilMonoMs = turn.wakeMonoMs
@@ -169,6 +170,10 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'start':
       invariant(!state.started, 'a peer is started once per boot')
       return startBoot(turn, fact)
+    case 'serveFirst':
+      return maybeServeFirst(turn)
+    case 'rosterLoaded':
+      return endRosterLoad(turn)
     case 'versionTrusted':
       trustVersion(state, fact.descriptor)
       if (!state.started) state.log = state.trusted

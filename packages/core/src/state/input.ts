@@ -37,7 +37,13 @@ export type Fact =
        */
       readonly others?: readonly Descriptor[]
       readonly launch?: Launch
+      /** Whether the stored announcements follow this input. No lifecycle rule then runs before `rosterLoaded`. */
+      readonly isLoadingRoster?: boolean
     }
+  /** The service does not read the members, so it may start while the roster is being loaded. */
+  | { readonly fact: 'serveFirst' }
+  /** All stored announcements are in the roster. */
+  | { readonly fact: 'rosterLoaded' }
   /**
    * The trust documents now contain this version. Versions arrive in order. A different descriptor for a known version replaces that
    * version and all later ones.

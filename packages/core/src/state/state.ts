@@ -123,7 +123,10 @@ export interface PeerState {
   /** For each version, when it was last called. */
   quiet: Map<number, Quiet>
   /** The total time without a serving host, from the peer's start to the last call of `step`. */
-  readonly downtime: { ms: number; lookMonoMs: number }
+  readonly downtime: { ms: number; sinceMonoMs: number; lookMonoMs: number }
+  /** Whether the peer has started, but its roster still lacks stored announcements. */
+  isLoadingRoster: boolean
+  /** When the lifecycle rules began to run. */
   startedMonoMs: number
   /** The lifecycle rules need not run again before this monotonic time, unless their inputs change. */
   idleUntilMonoMs: number
@@ -405,7 +408,8 @@ export function createPeerState(config: PeerConfig): PeerState {
     oldStates: undefined,
     bundles: new Map(),
     quiet: new Map(),
-    downtime: { ms: 0, lookMonoMs: 0 },
+    downtime: { ms: 0, sinceMonoMs: 0, lookMonoMs: 0 },
+    isLoadingRoster: false,
     startedMonoMs: 0,
     idleUntilMonoMs: -Infinity,
     callsPerSecond: 0,
@@ -458,4 +462,9 @@ export function isWaived(progress: { readonly approval: Approval } | undefined, 
 /** Whether the running version may still be migrating its data, so that it must not restart (R25). */
 export function isInFirstStart({ versions, running }: Readonly<PeerState>): boolean {
   return versions.get(running)?.firstStart === 'running'
+}
+
+/** Whether the lifecycle rules run. They need the journal and the whole stored roster. */
+export function isDeciding({ started, isLoadingRoster }: Readonly<PeerState>): boolean {
+  return started && !isLoadingRoster
 }

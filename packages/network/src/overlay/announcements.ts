@@ -70,7 +70,7 @@ export interface AnnouncementsInit extends Pick<
    * they relay the reply to that copy.
    */
   readonly onAnswer?: () => void
-  readonly store: Pick<Store, 'readAnnouncements' | 'writeAnnouncements' | 'dropAnnouncement'>
+  readonly store: Pick<Store, 'announcementSlices' | 'writeAnnouncements' | 'dropAnnouncement'>
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
@@ -144,14 +144,19 @@ export class Announcements {
     })
   }
 
-  /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
-  async start(): Promise<void> {
-    const stored = await this.#init.store.readAnnouncements()
-    for (const { peer, envelope, receivedAtMs, silentSinceMs = Infinity } of stored) {
-      const statement = readStoredAnnouncement(envelope)
-      if (statement === undefined || peer === this.#init.overlay.peerId) continue
-      const silentMs = Math.max(1, this.#now() - silentSinceMs)
-      this.#remember({ statement, receivedAtMs, silentMs, envelope, admission: this.#init.judge(statement) })
+  /**
+   * Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts.
+   * @param signal ends the load early. The roster is then incomplete, so the peer must stop
+   */
+  async start(signal?: AbortSignal): Promise<void> {
+    for await (const stored of this.#init.store.announcementSlices()) {
+      if (signal?.aborted === true) return
+      for (const { peer, envelope, receivedAtMs, silentSinceMs = Infinity } of stored) {
+        const statement = readStoredAnnouncement(envelope)
+        if (statement === undefined || peer === this.#init.overlay.peerId) continue
+        const silentMs = Math.max(1, this.#now() - silentSinceMs)
+        this.#remember({ statement, receivedAtMs, silentMs, envelope, admission: this.#init.judge(statement) })
+      }
     }
     this.#publisher.start()
   }

@@ -77,6 +77,8 @@ export class Overlay {
   readonly #reachability: Reachability
   readonly #detours: Detours
   #lan: LanDiscovery | undefined
+  readonly #started = Promise.withResolvers<undefined>()
+  #hasReadBook = false
   #timers: NodeJS.Timeout[] = []
   /** The time since which this peer has had no neighbours: either startup, or the last neighbour's disconnection. */
   #aloneSinceMs: number
@@ -195,6 +197,7 @@ export class Overlay {
   /** @throws InstarError PortInUse */
   async start(): Promise<void> {
     this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [], 'addresses')
+    this.#hasReadBook = true
     this.#listen()
     await this.#node.register(this.#init.peerProtocol, {
       onConnect: peer => this.#addNeighbour(peer.toString()),
@@ -206,6 +209,7 @@ export class Overlay {
       await this.stop()
       throw toListenError(this.#init.listen, thrown)
     }
+    this.#started.resolve(undefined)
     await this.#reachability.start()
     if (this.#init.mdns === true) await this.#searchLan()
     this.#gossip.subscribe()
@@ -250,6 +254,8 @@ export class Overlay {
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
     const bounded = withTimeout(signal, openTimeoutMs)
     try {
+      // The service can make calls while the peer still loads its roster.
+      await unlessAborted(this.#started.promise, bounded)
       const connection = await unlessAborted(this.#connectTo(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
     } catch (thrown) {
@@ -428,6 +434,8 @@ export class Overlay {
   }
 
   async #save(): Promise<void> {
+    // A stop before the start must not replace the stored addresses with none.
+    if (!this.#hasReadBook) return
     try {
       await this.#init.store?.writeKnownPeers(this.#book.all())
     } catch (thrown) {

@@ -56,6 +56,9 @@ type Table = 'trust' | 'announcements' | 'values' | 'peers'
 /** Returns the key in the database. Each table is a sublevel of `level`. */
 const keyIn = (table: Table, key: string): string => `!${table}!${key}`
 
+const announcementRange = { gt: keyIn('announcements', ''), lt: keyIn('announcements', '\u{10ffff}') }
+const announcementsPerSlice = 64
+
 /** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
 export class Store {
   readonly #path: string
@@ -116,18 +119,29 @@ export class Store {
     return set
   }
 
-  /** Returns the stored announcements. Skips damaged records, because a sync brings them again. */
+  /** Returns all stored announcements at once. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
-    const prefix = keyIn('announcements', '')
-    for await (const [key, bytes] of this.#db.reader.iterator({ gt: prefix, lt: `${prefix}\u{10ffff}` })) {
-      const peer = key.slice(prefix.length)
-      const record = decodeRecord(peer, bytes)
-      if (typeof record === 'string') continue
-      const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as unknown as StoredAnnouncement
-      read.push({ peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs }) })
-    }
+    for await (const slice of this.announcementSlices()) read.push(...slice)
     return read
+  }
+
+  /** Yields the stored announcements, and lets other work run between slices. Skips damaged records, because a sync brings them again. */
+  async *announcementSlices(): AsyncGenerator<readonly StoredAnnouncement[]> {
+    const iterator = this.#db.reader.iterator({ ...announcementRange, highWaterMarkBytes: 256 * 1024 })
+    try {
+      for (let slice; (slice = await iterator.nextv(announcementsPerSlice)).length > 0;)
+        yield slice.flatMap(([key, bytes]) => toStoredAnnouncement(key.slice(announcementRange.gt.length), bytes) ?? [])
+    } finally {
+      await iterator.close()
+    }
+  }
+
+  /** Whether the number of stored announcements exceeds `count`. Reads no further than that. */
+  async hasMoreAnnouncementsThan(count: number): Promise<boolean> {
+    return (
+      (await this.#db.reader.iterator({ ...announcementRange, values: false, limit: count + 1 }).all()).length > count
+    )
   }
 
   /** Stores announcements in one write, without flushing. */
@@ -192,4 +206,11 @@ export class Store {
   #put(table: Table, key: string, record: Uint8Array | undefined, sync: boolean): Promise<void> {
     return onDisk(this.#path, () => this.#db.write([[keyIn(table, key), record]], { sync }))
   }
+}
+
+function toStoredAnnouncement(peer: string, bytes: Uint8Array): StoredAnnouncement | undefined {
+  const record = decodeRecord(peer, bytes)
+  if (typeof record === 'string') return undefined
+  const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as unknown as StoredAnnouncement
+  return { peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs }) }
 }

@@ -22,6 +22,7 @@ import { createOwnObject, type OwnObjectOptions } from './own-object.js'
 import { createParts, type Parts } from './parts.js'
 import { PeerEventTarget } from './peer-event-target.js'
 import { assertSameClass } from './same-class.js'
+import { awaitHeadStart, loadedFirstMax, maybeStartService } from './serve-first.js'
 import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
@@ -95,6 +96,7 @@ export class Peer extends PeerEventTarget {
   #starting: Promise<void> | undefined
   #ending: Promise<void> | undefined
   #wantsRestart = false
+  #hasListeners = false
 
   /** @param stopping - controls the `signal` of the parts */
   constructor(parts: Parts, stopping: AbortController) {
@@ -230,17 +232,14 @@ export class Peer extends PeerEventTarget {
     const seeded = seed === undefined ? undefined : firstCertificate(seed, config.className)
     if (seeded !== undefined) await admission.offer(seeded)
     if (config.invitation !== undefined) await admission.accept(config.invitation)
-    await parts.announcements.start()
     await parts.liveness.start()
     await sync.start()
     await parts.exchange.start()
     await rpc.start()
     await parts.memberCalls.start()
     this.#followNeighbours()
-    await parts.history.start()
-    await parts.details.start()
     await parts.dataWatch.start()
-    await this.#startCore()
+    await this.#startCoreWithRoster()
     this.startEvents()
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
@@ -253,10 +252,7 @@ export class Peer extends PeerEventTarget {
     renewal?.start()
     // The first peer of a network has no neighbour to fetch documents from, so it can sign new trust documents immediately.
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
-    this.#http = await parts.startHttp()
-    await parts.tcpListener?.start()
-    parts.endpoints.mainUrls = [this.httpUrl(), this.tcpUrl()].filter(url => url !== undefined)
-    parts.endpoints.versionUrls = this.#http?.versionUrls ?? []
+    await this.#maybeStartListeners()
     for (const warning of this.warnings()) log.warn(warning)
     await parts.server.start()
     await parts.metricsServer?.start()
@@ -266,6 +262,42 @@ export class Peer extends PeerEventTarget {
       { peer: overlay.peerId, network, addresses: overlay.addresses(), epoch: directory.bootEpoch },
       'the peer has started'
     )
+  }
+
+  /** Among many members, the service answers during the load of the roster. So start each reader of the roster after this method. */
+  async #startCoreWithRoster(): Promise<void> {
+    const parts = this.#parts
+    if (!(await parts.directory.store.hasMoreAnnouncementsThan(loadedFirstMax))) {
+      await this.#loadRoster()
+      return this.#startCore({ isLoadingRoster: false })
+    }
+    await this.#startCore({ isLoadingRoster: true })
+    if (await maybeStartService(parts)) {
+      await this.#maybeStartListeners()
+      await awaitHeadStart(parts)
+    }
+    await this.#loadRoster()
+    parts.engine.input({ fact: 'rosterLoaded' })
+    parts.host.membersChanged()
+    await parts.engine.settled()
+  }
+
+  async #loadRoster(): Promise<void> {
+    const { announcements, history, details, signal } = this.#parts
+    await announcements.start(signal)
+    this.#assertNotStopped()
+    await history.start()
+    await details.start()
+  }
+
+  async #maybeStartListeners(): Promise<void> {
+    if (this.#hasListeners) return
+    this.#hasListeners = true
+    const { startHttp, tcpListener, endpoints } = this.#parts
+    this.#http = await startHttp()
+    await tcpListener?.start()
+    endpoints.mainUrls = [this.httpUrl(), this.tcpUrl()].filter(url => url !== undefined)
+    endpoints.versionUrls = this.#http?.versionUrls ?? []
   }
 
   #followNeighbours(): void {
@@ -300,7 +332,7 @@ export class Peer extends PeerEventTarget {
   }
 
   /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */
-  async #startCore(): Promise<void> {
+  async #startCore({ isLoadingRoster }: { readonly isLoadingRoster: boolean }): Promise<void> {
     const { config, directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
     await stateTables.look(this.#stopping.signal, 0)
     const found = config.className === noClass ? undefined : await findState(directory.paths.state, stateTables.whole)
@@ -310,6 +342,7 @@ export class Peer extends PeerEventTarget {
       epoch: directory.bootEpoch,
       entries,
       found,
+      isLoadingRoster,
       bundles: bundles.list(),
       others: trust.otherDescriptors(),
       launch: await this.#parts.updater.launch()

@@ -167,6 +167,16 @@ describe('onMembersChanged', () => {
     expect(await notesAfter()).toEqual(['a', 'ab', 'ab', 'ab'])
   })
 
+  it('does not run while the peer loads its roster, and ctx.members then throws', async () => {
+    await start([watching])
+    await object.runTimers()
+    object.host.setMembers('')
+    await expect(stub().look()).rejects.toThrow()
+    expect(await notesAfter()).toEqual(['a'])
+    setMembers('b')
+    expect(await notesAfter()).toEqual(['a', 'b'])
+  })
+
   it('also watches the classes that its class calls', async () => {
     await start([defineClass(node, Node, { onMembersChanged: 'work', calls: [gateway] })])
     await object.runTimers()

@@ -271,18 +271,19 @@ function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
 /** Adds the time since the last call of `step` to the downtime, unless a host was running. */
 export function countDowntime({ state, now }: Turn): void {
   const { downtime, host } = state
-  if (host.status !== 'up') downtime.ms += now.monoMs - downtime.lookMonoMs
+  // Other peers cannot call while the roster is being loaded.
+  if (host.status !== 'up' || state.isLoadingRoster) downtime.ms += now.monoMs - downtime.lookMonoMs
   downtime.lookMonoMs = now.monoMs
 }
 
 /** Returns when a version was last called. If no call is known, the version counts as unused since the process started. */
-function lastUseOf({ quiet, startedMonoMs }: Readonly<PeerState>, version: number): Readonly<Quiet> {
+function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): Readonly<Quiet> {
   return (
     quiet.get(version) ?? {
-      fromMs: startedMonoMs,
+      fromMs: downtime.sinceMonoMs,
       usedAtMs: undefined,
-      writtenMs: startedMonoMs,
-      writtenFromMs: startedMonoMs
+      writtenMs: downtime.sinceMonoMs,
+      writtenFromMs: downtime.sinceMonoMs
     }
   )
 }

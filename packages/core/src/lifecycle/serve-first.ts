@@ -1,0 +1,39 @@
+// A large stored roster takes seconds to load. No lifecycle rule runs meanwhile, so no gate sees a part of the roster (§11). The peer may
+// only start the service as it ran before, because that needs no decision.
+
+import type { HostPlan } from '../host-plan/host-plan.js'
+import { bundlesOf, desiredGoal, planOf } from '../hosting/goal.js'
+import { isSwitching } from '../phase.js'
+import { conflictAt } from '../state/history.js'
+import type { PeerState } from '../state/state.js'
+import { stopOf } from '../state/stop.js'
+import type { Turn } from '../state/turn.js'
+import { driveHost } from './upgrade/switch-host.js'
+
+/** Returns the plan with which the service can start before the roster is loaded. Undefined if the rules must decide first. */
+export function findEarlyPlan(state: Readonly<PeerState>): HostPlan | undefined {
+  const { host, versions, running } = state
+  if (!host.began || state.damage !== undefined || conflictAt(state) !== undefined) return undefined
+  if ([...versions.values()].some(({ phase }) => phase === 'trial' || isSwitching(phase))) return undefined
+  const goal = desiredGoal(state)
+  if (goal === undefined) return undefined
+  for (let version = running + 1; version <= goal.high; version++) {
+    const phase = versions.get(version)?.phase
+    // The health gate guards an introduction, and a halt may have been imported while the peer was stopped (P1).
+    if (phase === 'introducing' || (phase !== 'superseded' && stopOf(state, version) !== undefined)) return undefined
+  }
+  const plan = planOf(state, goal, host.lastPlan + 1)
+  return bundlesOf(plan).every(bundle => state.bundles.get(bundle)?.status === 'ready') ? plan : undefined
+}
+
+/** Starts the service with the plan of {@link findEarlyPlan}, if there is one. A failed start is retried when the rules run. */
+export function maybeServeFirst(turn: Turn): void {
+  if (findEarlyPlan(turn.state) !== undefined) driveHost(turn)
+}
+
+/** Lets the rules run. The peer connects only now, so its waits for other peers begin now too. */
+export function endRosterLoad({ state, now }: Turn): void {
+  state.isLoadingRoster = false
+  state.startedMonoMs = now.monoMs
+  if (state.host.lastPlan === 0) state.host.startingMonoMs = now.monoMs
+}

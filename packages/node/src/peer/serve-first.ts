@@ -1,0 +1,59 @@
+// Among many members, the service starts before the stored roster is loaded (§11). All readers of the roster start after the load: the
+// lifecycle rules, the network, the control API, the events, and a service that reads the members.
+
+import { readFile } from 'node:fs/promises'
+import {
+  codeOfPlan,
+  findEarlyPlan,
+  membersPlaceholdersOf,
+  programsOfPlan,
+  type CodeRef,
+  type HostPlan
+} from '@instar/core'
+import type { Parts } from './parts.js'
+
+/** A roster of up to this many members is loaded before the service starts, because that takes less time than the start of a host. */
+export const loadedFirstMax = 200
+/** The load leaves the processor to a starting service for this long. A slow program must not keep its peer from the network. */
+const headStartMs = 3000
+
+/** Begins to start the service if it needs neither a decision nor the members. Returns whether it has begun. */
+export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine' | 'bundles'>): Promise<boolean> {
+  const plan = findEarlyPlan(engine.state)
+  if (plan === undefined) return false
+  const textOf = async (code: CodeRef): Promise<string> => readFile(await bundles.modulePath(code), 'latin1')
+  // The ordinary start reports a damaged bundle, and fetches it again.
+  if (await mayReadMembers(plan, textOf).catch(() => true)) return false
+  engine.input({ fact: 'serveFirst' })
+  return engine.state.host.switching !== undefined
+}
+
+/**
+ * Whether a service may use `{members}` or `ctx.members`. The latter cannot wait, and no descriptor declares it, so this function searches
+ * the code. A false match only delays the start. After a missed one, `ctx.members` throws until the roster is loaded.
+ */
+export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
+  if (programsOfPlan(plan).some(program => membersPlaceholdersOf(program).length > 0)) return true
+  const texts = await Promise.all(codeOfPlan(plan).map(textOf))
+  return texts.some(text => /(?:\.\s*|\[\s*["'`])members\b/.test(text))
+}
+
+/** Resolves when the service has started or failed, when its head start is over, or when the peer stops. */
+export async function awaitHeadStart({
+  engine,
+  events,
+  signal
+}: Pick<Parts, 'engine' | 'events' | 'signal'>): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<undefined>()
+  const check = (): void => {
+    if (signal.aborted || engine.state.host.switching === undefined) resolve(undefined)
+  }
+  const timer = setTimeout(resolve, headStartMs, undefined)
+  events.on('stateChanged', check)
+  signal.addEventListener('abort', check)
+  check()
+  await promise
+  clearTimeout(timer)
+  events.off('stateChanged', check)
+  signal.removeEventListener('abort', check)
+}
