@@ -2,6 +2,7 @@
 // lifecycle rules, the network, the control API, the events, and a service that reads the members.
 
 import { readFile } from 'node:fs/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import {
   codeOfPlan,
   findEarlyPlan,
@@ -15,7 +16,9 @@ import type { Parts } from './parts.js'
 /** A roster of up to this many members is loaded before the service starts, because that takes less time than the start of a host. */
 export const loadedFirstMax = 200
 /** The load leaves the processor to a starting service for this long. A slow program must not keep its peer from the network. */
-const headStartMs = 3000
+const headStartMs = 10_000
+/** The calls that have waited for the service get this long before the load begins. */
+const heldCallsMs = 250
 
 /** Begins to start the service if it needs neither a decision nor the members. Returns whether it has begun. */
 export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine' | 'bundles'>): Promise<boolean> {
@@ -39,16 +42,15 @@ export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => 
 }
 
 /** Resolves when the service has started or failed, when its head start is over, or when the peer stops. */
-export async function awaitHeadStart({
-  engine,
-  events,
-  signal
-}: Pick<Parts, 'engine' | 'events' | 'signal'>): Promise<void> {
+export async function awaitHeadStart(
+  { engine, events, signal }: Pick<Parts, 'engine' | 'events' | 'signal'>,
+  waitMs = headStartMs
+): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<undefined>()
   const check = (): void => {
     if (signal.aborted || engine.state.host.switching === undefined) resolve(undefined)
   }
-  const timer = setTimeout(resolve, headStartMs, undefined)
+  const timer = setTimeout(resolve, waitMs, undefined)
   events.on('stateChanged', check)
   signal.addEventListener('abort', check)
   check()
@@ -56,4 +58,5 @@ export async function awaitHeadStart({
   clearTimeout(timer)
   events.off('stateChanged', check)
   signal.removeEventListener('abort', check)
+  if (!signal.aborted && engine.state.host.status === 'up') await delay(heldCallsMs)
 }
