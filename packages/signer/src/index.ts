@@ -5,6 +5,7 @@ export {
   isPeerRevoked,
   isRevoked,
   judgeCertificate,
+  restoreCertificate,
   verifyCertificate,
   withoutRevokedWitness,
   type Certificate

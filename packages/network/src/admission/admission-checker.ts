@@ -1,75 +1,113 @@
 import { hash } from 'node:crypto'
-import {
-  admittedMax,
-  defined,
-  finite,
-  strangersMax,
-  type Admission,
-  type Announcement,
-  type Verdict
-} from '@instar/core'
+import { defined, finite, instarVersion, type Admission, type Announcement } from '@instar/core'
 import {
   admissionOf,
   authorizedKeys,
+  isPeerRevoked,
   isRevoked,
+  restoreCertificate,
   thresholdOf,
   verifyCertificate,
-  withoutRevokedWitness,
   type Certificate,
   type Exclusion,
   type TrustState
 } from '@instar/signer'
 
 /** The announcement fields that this peer uses to decide whether the sender is admitted. */
-export type Announcer = Pick<Announcement, 'peer' | 'epoch' | 'certificate'>
+export interface Announcer extends Pick<Announcement, 'peer' | 'epoch'> {
+  /** The certificate in base64. With `verification`, a function runs only if the cached result is missing or outdated. */
+  readonly certificate?: string | (() => string | undefined) | undefined
+  /** The cache for this certificate of this peer. Without it, the checker uses a cache of its own. */
+  readonly verification?: Verification | undefined
+}
 
-/** The maximum number of cached certificates: two per known peer, because a peer has two certificates during a renewal. */
-const verifiedMax = 2 * (admittedMax + strangersMax)
+/** The cached result of verifying one certificate of one peer. It depends on neither revocations nor time. Only the checker changes it. */
+export class Verification {
+  /** The fingerprint of the admission keys for which the result holds. */
+  keys: string | undefined
+  admission: Admission | undefined
+  /** When a confirmed certificate expires if its witness is revoked. */
+  provisionalUntilMs: number | undefined
+
+  /** @param verifiedUnder the value of {@link verifiedUnder} that an earlier run has stored together with the certificate */
+  constructor(verifiedUnder?: string) {
+    this.keys = verifiedUnder
+  }
+
+  /** The fingerprint of the admission keys under which the signatures are valid, if they are. */
+  get verifiedUnder(): string | undefined {
+    return this.admission?.by === 'nothing' ? undefined : this.keys
+  }
+}
+
+/** The checker caches this many certificates of callers and neighbours. Those in the roster bring their own cache. */
+const cachedMax = 10_000
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
 export class AdmissionChecker {
   readonly #trusted: () => TrustState
-  #verified = new Map<string, Verdict<Certificate>>()
-  #verifiedUnder = ''
+  readonly #cached = new Map<string, Verification>()
+  #last: { readonly state: TrustState; readonly keys: string } | undefined
 
   constructor(trusted: () => TrustState) {
     this.#trusted = trusted
   }
 
-  /** Decides whether one peer is admitted. Each certificate is verified only once, so this is fast enough for every announcement. */
-  judge({ peer, epoch, certificate: text }: Announcer): Admission {
+  /** Decides whether one peer is admitted. Verifies signatures once for each set of admission keys, and checks revocations each time. */
+  judge(announcer: Announcer): Admission {
     const state = this.#trusted()
+    const { peer, epoch } = announcer
     const { excluded } = admissionOf(state)
     const exclusion = excluded.get(peer)
     if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
-    if (text === undefined) return notAdmitted('NotAdmitted', 'it has presented no certificate')
-    const verdict = this.#verify(state, text)
-    if (verdict.verdict !== 'accept')
-      return notAdmitted(verdict.code, `its certificate is not valid: ${verdict.detail}`)
-    const certificate = withoutRevokedWitness(state, verdict.value)
-    if (certificate.peer !== peer) return notAdmitted('NotAdmitted', 'its certificate is for another peer')
-    if (isRevoked(state, certificate)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
-    return toAdmission(certificate)
+    const verification = announcer.verification ?? this.#findVerification(announcer)
+    const admission = this.#verify(state, announcer, verification)
+    if (admission.by === 'nothing') return admission
+    if (isRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
+    if (admission.witness === undefined || !isPeerRevoked(state, admission.witness)) return admission
+    // A thief of the witness's key could otherwise use expired tickets for ever.
+    const { witness: _, ...provisional } = admission
+    return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
 
-  /**
-   * Verifies the signature of a certificate, and caches the result until the admission keys change. Revocations
-   * are checked separately each time.
-   */
-  #verify(state: TrustState, text: string): Verdict<Certificate> {
-    const keys = JSON.stringify([authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')])
-    if (keys !== this.#verifiedUnder) {
-      this.#verifiedUnder = keys
-      this.#verified = new Map()
-    }
-    const digest = hash('sha256', text, 'base64')
-    const known = this.#verified.get(digest)
-    if (known !== undefined) return known
-    const verdict = verifyCertificate(state, new Uint8Array(Buffer.from(text, 'base64')))
-    if (this.#verified.size >= verifiedMax) this.#verified.clear()
-    this.#verified.set(digest, verdict)
-    return verdict
+  #findVerification(announcer: Announcer): Verification {
+    const text = certificateOf(announcer)
+    if (text === undefined) return new Verification()
+    const digest = hash('sha256', `${announcer.peer} ${text}`, 'base64')
+    const verification = this.#cached.get(digest) ?? new Verification()
+    if (this.#cached.size >= cachedMax) this.#cached.clear()
+    this.#cached.set(digest, verification)
+    return verification
   }
+
+  /** Brings `verification` up to date, and returns its result. */
+  #verify(state: TrustState, announcer: Announcer, verification: Verification): Admission {
+    if (this.#last?.state !== state) this.#last = { state, keys: fingerprintKeys(state) }
+    const { keys } = this.#last
+    const isCurrent = verification.keys === keys
+    if (isCurrent && verification.admission !== undefined) return verification.admission
+    const keep = (admission: Admission, provisionalUntilMs?: number): Admission =>
+      Object.assign(verification, { keys, admission, provisionalUntilMs }).admission
+    const text = certificateOf(announcer)
+    if (text === undefined) return keep(notAdmitted('NotAdmitted', 'it has presented no certificate'))
+    const bytes = Buffer.from(text, 'base64')
+    const verdict = isCurrent ? restoreCertificate(bytes, state.network) : verifyCertificate(state, bytes)
+    if (verdict.verdict !== 'accept')
+      return keep(notAdmitted(verdict.code, `its certificate is not valid: ${verdict.detail}`))
+    if (verdict.value.peer !== announcer.peer)
+      return keep(notAdmitted('NotAdmitted', 'its certificate is for another peer'))
+    return keep(toAdmission(verdict.value), verdict.value.confirmed?.provisional.expiresMs)
+  }
+}
+
+function certificateOf({ certificate }: Announcer): string | undefined {
+  return typeof certificate === 'function' ? certificate() : certificate
+}
+
+/** A key's id is its hash. The fingerprint also covers the release, because another release may verify more strictly. */
+function fingerprintKeys(state: TrustState): string {
+  const rules = [instarVersion, authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')]
+  return hash('sha256', JSON.stringify(rules), 'base64url')
 }
 
 function excludedBy({ upToEpoch }: Exclusion): Admission {

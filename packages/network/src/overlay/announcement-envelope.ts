@@ -77,9 +77,14 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
   return join(length, signed, credentials)
 }
 
+/** Whether two whole envelopes have the same network, peer and certificate. */
+export function hasSameCredentials(a: Uint8Array, b: Uint8Array): boolean {
+  return Buffer.compare(credentialsOf(a), credentialsOf(b)) === 0
+}
+
 /** Returns the short form of an envelope if its peer's previous envelope has the same credentials, and otherwise the whole envelope. */
 export function shortenEnvelope(envelope: Uint8Array, previous: Uint8Array | undefined): Uint8Array {
-  const isSame = previous !== undefined && Buffer.compare(credentialsOf(envelope), credentialsOf(previous)) === 0
+  const isSame = previous !== undefined && hasSameCredentials(envelope, previous)
   return isSame ? envelope.subarray(0, recordEndOf(envelope)) : envelope
 }
 

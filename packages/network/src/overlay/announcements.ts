@@ -2,6 +2,7 @@ import {
   isAlone,
   waitsForTicketPeer,
   admittedMax,
+  defined,
   ignore,
   isAdmitted,
   isNewer,
@@ -22,13 +23,14 @@ import {
   type Fact,
   type PeerState
 } from '@instar/core'
-import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
+import { countsAt, unlessBackdated, Verification, type Announcer } from '../admission/admission-checker.js'
 import type { Store, StoredAnnouncement } from '../store/store.js'
 import { WriteBehind } from '../store/write-behind.js'
 import {
   canComplete,
   completeClaim,
   envelopeBytesMax,
+  hasSameCredentials,
   parseClaim,
   readStoredAnnouncement,
   shortenEnvelope,
@@ -41,6 +43,7 @@ import type { Received, Topic } from './gossip.js'
 import type { GossipPriority } from './gossip-link.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
+import { loadStoredRoster } from './stored-roster.js'
 import { announcementTopicName } from './topics.js'
 
 interface HeardAnnouncement {
@@ -95,7 +98,8 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
-  readonly certificate: string | undefined
+  /** Belongs to the certificate in `envelope`. */
+  readonly verification: Verification
   readonly paces: Paces
 }
 
@@ -144,20 +148,12 @@ export class Announcements {
     })
   }
 
-  /**
-   * Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts.
-   * @param signal ends the load early. The roster is then incomplete, so the peer must stop
-   */
+  /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
   async start(signal?: AbortSignal): Promise<void> {
-    for await (const stored of this.#init.store.announcementSlices()) {
-      if (signal?.aborted === true) return
-      for (const { peer, envelope, receivedAtMs, silentSinceMs = Infinity } of stored) {
-        const statement = readStoredAnnouncement(envelope)
-        if (statement === undefined || peer === this.#init.overlay.peerId) continue
-        const silentMs = Math.max(1, this.#now() - silentSinceMs)
-        this.#remember({ statement, receivedAtMs, silentMs, envelope, admission: this.#init.judge(statement) })
-      }
-    }
+    await loadStoredRoster({ ...this.#init, signal }, ({ silentSinceMs = Infinity, verification, ...stored }) => {
+      const silentMs = Math.max(1, this.#now() - silentSinceMs)
+      if (stored.peer !== this.#init.overlay.peerId) this.#remember({ ...stored, silentMs }, verification)
+    })
     this.#publisher.start()
   }
 
@@ -183,12 +179,16 @@ export class Announcements {
     for (let from = 0; from < peers.length; from += judgedAtOnce) {
       // There may be thousands of signatures to verify. Let other work run in between.
       if (from > 0) await new Promise(resolve => setImmediate(resolve))
-      const known = peers.slice(from, from + judgedAtOnce).flatMap(peer => this.heardOf(peer) ?? [])
-      const admissions = new Map(known.map(({ statement: { peer } }) => [peer, this.#judge(peer)]))
+      const admissions = new Map<string, Admission>()
+      for (const peer of peers.slice(from, from + judgedAtOnce)) {
+        const verification = this.#signedOf(peer)?.verification
+        const before = verification?.verifiedUnder
+        admissions.set(peer, this.#judge(peer))
+        // A stranger's announcement is not stored. Its sender may be admitted now, for example at a new peer that has learnt the rules.
+        const wasStranger = this.#roster.get(peer)?.admission.by === 'nothing'
+        if (wasStranger || verification?.verifiedUnder !== before) this.#unstored.add(peer)
+      }
       this.#init.engine.input({ fact: 'admissions', admissions })
-      // A new peer cannot store announcements until it knows the admission rules. Store them now if their senders have turned out to be
-      // admitted.
-      for (const { statement, admission } of known) if (admission.by === 'nothing') this.#unstored.add(statement.peer)
     }
   }
 
@@ -309,10 +309,12 @@ export class Announcements {
     const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
-    const admission = unlessBackdated(this.#init.judge(statement), before?.admission, nowMs)
+    const isSame = signed !== undefined && hasSameCredentials(envelope, signed.envelope)
+    const verification = isSame ? signed.verification : new Verification()
+    const admission = unlessBackdated(this.#init.judge({ ...statement, verification }), before?.admission, nowMs)
     const isConnected = this.#init.overlay.neighbours().has(statement.peer)
     const silentMs = isConnected ? 0 : nowMs - toSilentSinceMs(claimedSilentMs, nowMs)
-    const entry = this.#remember({ statement, receivedAtMs: nowMs, silentMs, envelope, admission }, paces)
+    const entry = this.#remember({ statement, receivedAtMs: nowMs, silentMs, envelope, admission }, verification, paces)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     this.#unstored.add(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
@@ -429,7 +431,9 @@ export class Announcements {
 
   #judge(peer: string): Admission {
     const entry = this.#roster.get(peer)
-    const announcer = { peer, epoch: entry?.announcement.epoch ?? 1, certificate: this.#signedOf(peer)?.certificate }
+    const signed = this.#signedOf(peer)
+    const certificate = () => signed && readStoredAnnouncement(signed.envelope)?.certificate
+    const announcer = { peer, epoch: entry?.announcement.epoch ?? 1, certificate, verification: signed?.verification }
     return unlessBackdated(this.#init.judge(announcer), entry?.admission, this.#now())
   }
 
@@ -455,11 +459,12 @@ export class Announcements {
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
   #remember(
     { statement, receivedAtMs, silentMs, envelope, admission }: HeardAnnouncement,
+    verification: Verification,
     paces: Paces = {}
   ): RosterEntry | undefined {
     const nowMs = this.#now()
     // The certificate is large and already checked. The core does not need it.
-    const { certificate, ...announcement } = statement
+    const { certificate: _, ...announcement } = statement
     this.#init.engine.input({
       fact: 'announcement',
       announcement,
@@ -469,7 +474,7 @@ export class Announcements {
     })
     const entry = this.#roster.get(statement.peer)
     if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces })
+    this.#signed.set(entry.announcement, { envelope, receivedAtMs, verification, paces })
     this.#init.onAnnouncement(statement)
     return entry
   }
@@ -482,7 +487,8 @@ export class Announcements {
       const { statement, receivedAtMs, silentMs, envelope } = heard
       const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }
       const { version, chainId } = statement.running
-      return [{ peer, envelope, version, chainId, receivedAtMs, ...silence }]
+      const verified = defined({ verifiedUnder: this.#signedOf(peer)?.verification.verifiedUnder })
+      return [{ peer, envelope, version, chainId, receivedAtMs, ...silence, ...verified }]
     })
     try {
       if (records.length > 0) await this.#init.store.writeAnnouncements(records)

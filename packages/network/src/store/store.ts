@@ -37,6 +37,8 @@ export interface StoredAnnouncement {
   readonly receivedAtMs: number
   /** Since when the peer has been silent. Absent if it was live. */
   readonly silentSinceMs?: number
+  /** The fingerprint of the admission keys under which this peer has verified the envelope's certificate. Instar 0.4.0 ignores it. */
+  readonly verifiedUnder?: string
 }
 
 export interface KnownPeer {
@@ -139,9 +141,8 @@ export class Store {
 
   /** Whether the number of stored announcements exceeds `count`. Reads no further than that. */
   async hasMoreAnnouncementsThan(count: number): Promise<boolean> {
-    return (
-      (await this.#db.reader.iterator({ ...announcementRange, values: false, limit: count + 1 }).all()).length > count
-    )
+    const keys = await this.#db.reader.keys({ ...announcementRange, limit: count + 1 }).all()
+    return keys.length > count
   }
 
   /** Stores announcements in one write, without flushing. */
@@ -211,6 +212,7 @@ export class Store {
 function toStoredAnnouncement(peer: string, bytes: Uint8Array): StoredAnnouncement | undefined {
   const record = decodeRecord(peer, bytes)
   if (typeof record === 'string') return undefined
-  const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as unknown as StoredAnnouncement
-  return { peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs }) }
+  const { version, chainId, receivedAtMs, silentSinceMs, verifiedUnder } =
+    record.fields as unknown as StoredAnnouncement
+  return { peer, envelope: record.body, version, chainId, receivedAtMs, ...defined({ silentSinceMs, verifiedUnder }) }
 }

@@ -71,6 +71,21 @@ test('a certificate that is submitted to any peer reaches its owner, which is th
   expect(again.admission.own()).toMatchObject({ counts: true, certificate: { peer: second.id } })
 })
 
+test('the verification of a certificate is stored, and does not pass to the next certificate of its peer', async () => {
+  const network = await makeNetwork()
+  const victim = await judging(network, network.documents)
+  const key = await generateKeyPair('Ed25519')
+  const peer = peerIdFromPrivateKey(key).toString()
+  const submit = async (seq: number, text: string) => {
+    const statement = { ...contentAt(1), format: 1 as const, network: network.network, peer, epoch: 1, seq }
+    return victim.announcements.submit(await sealAnnouncement({ ...statement, certificate: btoa(text) }, key), peer)
+  }
+  const valid = Buffer.from(await network.admit(peer)).toString()
+  await submit(1, valid)
+  expect((await victim.directory.store.readAnnouncements())[0]?.verifiedUnder).toBeDefined()
+  expect(await submit(2, valid.replace('IntSet', 'Other'))).toMatchObject({ code: 'BadSignature' })
+})
+
 test('a certificate for a disconnected peer waits until that peer returns', async () => {
   const network = await makeNetwork()
   const first = await judging(network, network.documents)

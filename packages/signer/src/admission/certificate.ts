@@ -139,6 +139,12 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
     : reject('BadSignature', 'the signature of its witness does not match')
 }
 
+/** Reads a certificate that this peer has verified before, under the same admission keys. Checks all but the signatures. Never throws. */
+export function restoreCertificate(bytes: Uint8Array, network: string): Verdict<Certificate> {
+  const parts = splitCertificate(bytes, network)
+  return parts.verdict === 'accept' ? readCertificate(parts.value) : parts
+}
+
 /** Returns the bytes that a witness signs. They include the invitation, so that the confirmation fits no other invitation. */
 export function confirmedBytes({ certificate, invitation }: CertificateParts): Uint8Array {
   return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
@@ -180,7 +186,10 @@ function verifyByBearer(certificate: AdmissionEnvelope, envelope: AdmissionEnvel
 }
 
 /** Whether this certificate has been revoked, either directly or through the invitation that it came from. */
-export function isRevoked(trusted: TrustState, { serial, invitation }: Certificate): boolean {
+export function isRevoked(
+  trusted: TrustState,
+  { serial, invitation }: Pick<Certificate, 'serial' | 'invitation'>
+): boolean {
   const { revoked } = admissionOf(trusted)
   return revoked.has(serial) || (invitation !== undefined && revoked.has(invitation))
 }

@@ -1,0 +1,49 @@
+import { defined, messageOf, type Admission, type Announcement } from '@instar/core'
+import type { Logger } from 'pino'
+import { Verification, type Announcer } from '../admission/admission-checker.js'
+import type { Store, StoredAnnouncement } from '../store/store.js'
+import { readStoredAnnouncement } from './announcement-envelope.js'
+
+interface StoredRosterInit {
+  readonly store: Pick<Store, 'announcementSlices' | 'writeAnnouncements'>
+  readonly judge: (announcer: Announcer) => Admission
+  readonly log: Pick<Logger, 'warn'>
+  /** Ends the load early. The roster is then incomplete, so the peer must stop. */
+  readonly signal: AbortSignal | undefined
+}
+
+interface RestoredAnnouncement extends StoredAnnouncement {
+  readonly statement: Announcement
+  readonly admission: Admission
+  readonly verification: Verification
+}
+
+/**
+ * Judges each stored announcement by the current trust documents, and passes it to `restore`. It marks the records whose certificates it
+ * has had to verify, so nothing else may write announcements meanwhile.
+ */
+export async function loadStoredRoster(
+  { store, judge, log, signal }: StoredRosterInit,
+  restore: (announcement: RestoredAnnouncement) => void
+): Promise<void> {
+  const marked: StoredAnnouncement[][] = []
+  for await (const slice of store.announcementSlices()) {
+    if (signal?.aborted === true) return
+    const changed = slice.flatMap(record => {
+      const statement = readStoredAnnouncement(record.envelope)
+      if (statement === undefined) return []
+      const verification = new Verification(record.verifiedUnder)
+      restore({ ...record, statement, verification, admission: judge({ ...statement, verification }) })
+      const { verifiedUnder = record.verifiedUnder } = verification
+      return verifiedUnder === record.verifiedUnder ? [] : { ...record, ...defined({ verifiedUnder }) }
+    })
+    if (changed.length > 0) marked.push(changed)
+  }
+  // A failed write makes the store reopen its database, which would end the iteration. So the writes come last.
+  try {
+    for (const records of marked) await store.writeAnnouncements(records)
+  } catch (thrown) {
+    // The next start verifies these certificates again.
+    log.warn({ cause: messageOf(thrown) }, 'could not store which certificates are verified')
+  }
+}

@@ -1,0 +1,86 @@
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { instarVersion, parseTicket } from '@instar/core'
+import { sealAnnouncement } from '@instar/network'
+import { openDataDirectory, type DataDirectory } from '@instar/network/store'
+import { createPeer } from '@instar/node'
+import { acceptInvitation } from '@instar/signer'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { expect, onTestFinished, test } from 'vitest'
+import { Author, http } from '../fixtures/releases.js'
+
+const membersCount = 250
+
+/** Creates a stopped peer that has run this class, and stores the announcements of many members in the form of Instar 0.4.0. */
+async function createStoppedPeer(fixture: string) {
+  const author = await Author.with({})
+  const [first] = await author.start(`--class ${join(import.meta.dirname, '../fixtures', fixture)}`, 1)
+  await http(first, 'value')
+  const { network, invitation } = parseTicket(/instar1\S+/.exec(await author.succeed('ticket --keys keys'))![0])
+  const bearer = { ...invitation!, document: Buffer.from(invitation!.document, 'base64') }
+  await first.stop()
+  const dataDirectory = author.path('peer-1')
+  async function withStore<T>(use: (store: DataDirectory['store']) => Promise<T>): Promise<T> {
+    const directory = await openDataDirectory(dataDirectory)
+    return use(directory.store).finally(() => directory.close())
+  }
+  await withStore(async store => {
+    const running = { version: 1, chainId: (await store.readTrust())!.chainId.slice(0, 16) }
+    const content = {
+      class: 'Counter',
+      groups: [],
+      running,
+      floor: 1,
+      newest: 1,
+      versions: [],
+      instar: instarVersion
+    }
+    for (let i = 0; i < membersCount; i++) {
+      const key = await generateKeyPair('Ed25519')
+      const [peer, nowMs] = [peerIdFromPrivateKey(key).toString(), Date.now()]
+      const certificate = Buffer.from(await acceptInvitation(bearer, { network, peer, nowMs })).toString('base64')
+      const envelope = await sealAnnouncement(
+        { format: 1, network, peer, epoch: 1, seq: 1, certificate, ...content },
+        key
+      )
+      await store.writeAnnouncements([{ peer, envelope, ...running, receivedAtMs: nowMs }])
+    }
+  })
+  /** Starts the peer, and returns as soon as it listens for HTTP. */
+  async function listen() {
+    const peer = await createPeer({ dataDirectory })
+    onTestFinished(() => peer.stop())
+    const started = peer.start()
+    while (peer.httpUrl() === undefined) await Promise.race([started, setImmediate()])
+    return { peer, started, value: async () => (await fetch(new URL('value', peer.httpUrl()))).json() }
+  }
+  return { withStore, listen }
+}
+
+test('among many members, a peer takes calls before its roster is loaded, and a stop then loses nothing', async () => {
+  const { withStore, listen } = await createStoppedPeer('counter.ts')
+  const known = [{ peer: 'other', addresses: [], lastSeenMs: 1 }]
+  await withStore(store => store.writeKnownPeers(known))
+  const early = await listen()
+  await Promise.all([expect(early.started).rejects.toMatchObject({ code: 'Stopped' }), early.peer.stop()])
+  expect(await withStore(store => store.readKnownPeers())).toEqual(known)
+
+  const { peer, started, value } = await listen()
+  const joined: string[] = []
+  peer.addEventListener('member:join', ({ detail }) => void joined.push(detail.id))
+  expect([peer.members(), peer.addresses()]).toEqual([[], []])
+  expect(await value()).toBe(0)
+  await started
+  expect(peer.members()).toHaveLength(membersCount + 1)
+  await peer.stop()
+  expect(joined).toEqual([])
+  const stored = await withStore(store => store.readAnnouncements())
+  expect(stored.filter(each => each.verifiedUnder !== undefined)).toHaveLength(membersCount)
+}, 120_000)
+
+test('a class that reads the members finds all of them in its first call', async () => {
+  const { started, value } = await (await createStoppedPeer('member-counter.ts')).listen()
+  expect(await value()).toBe(membersCount + 1)
+  await started
+}, 120_000)
