@@ -139,6 +139,14 @@ export class Store {
     }
   }
 
+  /** Returns the stored announcement of one peer, or undefined if it is missing or damaged. */
+  async findAnnouncement(peer: string): Promise<StoredAnnouncement | undefined> {
+    const bytes = await onDisk<Uint8Array | undefined>(this.#path, () =>
+      this.#db.reader.get(keyIn('announcements', peer))
+    )
+    return bytes && toStoredAnnouncement(peer, bytes)
+  }
+
   /** Whether the number of stored announcements exceeds `count`. Reads no further than that. */
   async hasMoreAnnouncementsThan(count: number): Promise<boolean> {
     const keys = await this.#db.reader.keys({ ...announcementRange, limit: count + 1 }).all()

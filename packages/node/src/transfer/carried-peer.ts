@@ -100,7 +100,7 @@ async function storeAnnouncement(
   const statement = opened.value
   const { peer, running } = statement
   if (peer === peerIdFromPrivateKey(identity).toString()) return ignore('Own', 'it is about this peer itself')
-  const stored = (await store.readAnnouncements()).find(each => each.peer === peer)
+  const stored = await store.findAnnouncement(peer)
   const before = stored && readStoredAnnouncement(stored.envelope)
   if (before !== undefined && !isNewer(statement, before))
     return ignore('Known', 'the same or a newer announcement of this peer is stored already')
