@@ -20,6 +20,9 @@ const headStartMs = 10_000
 /** The calls that have waited for the service get this long before the load begins. */
 const heldCallsMs = 250
 
+/** Matches `.members`, `['members']` and a destructuring, but not the export `members:()=>…` that each bundle has from Zod. */
+const membersAccess = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
+
 /** Begins to start the service if it needs neither a decision nor the members. Returns whether it has begun. */
 export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine' | 'bundles'>): Promise<boolean> {
   const plan = findEarlyPlan(engine.state)
@@ -38,7 +41,7 @@ export async function maybeStartService({ engine, bundles }: Pick<Parts, 'engine
 export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
   if (programsOfPlan(plan).some(program => membersPlaceholdersOf(program).length > 0)) return true
   const texts = await Promise.all(codeOfPlan(plan).map(textOf))
-  return texts.some(text => /(?:\.\s*|\[\s*["'`])members\b/.test(text))
+  return texts.some(text => membersAccess.test(text))
 }
 
 /** Resolves when the service has started or failed, when its head start is over, or when the peer stops. */

@@ -8,11 +8,12 @@ const planWith = (parts: object) =>
 
 test.each([
   [true, { object: { entry: 'e.members(t)' } }],
+  [true, { object: { entry: 'let{id:e,members:t}=this.ctx' } }],
   [true, { past: [{ entry: 'e?.members.bind(e)' }] }],
   [true, { future: [{ entry: 'e["members"](t)' }] }],
   [true, { object: { entry: '', program: { config: [], run: ['app', '{members}'] } } }],
   [false, { object: { entry: '', program: { config: [], run: ['app', '{port}'] } } }],
-  [false, { object: { entry: 'members:()=>ot,i(ot,"members"),e.membership' } }]
+  [false, { object: { entry: '{members:()=>ot,i(ot,"members"),e.membership' } }]
 ])('it is %s that a service with %j may read the members', async (expected, parts) => {
   expect(await mayReadMembers(planWith(parts), async ({ entry }) => entry)).toBe(expected)
 })
