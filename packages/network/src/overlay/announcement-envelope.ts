@@ -187,6 +187,8 @@ function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verd
 }
 
 function withCertificate(statement: Announcement, certificate: Uint8Array | undefined): Verdict<Announcement> {
+  // Peers remember a verification for as long as the credentials stay the same. So a certificate counts only there.
+  if (statement.certificate !== undefined) return ignore('NotAnAnnouncement', 'its record contains a certificate')
   if (certificate === undefined) return accept(statement)
   if (certificate.length === 0 || certificate.length > certificateBytesMax)
     return ignore('NotAnAnnouncement', `its certificate has ${certificate.length} bytes`)

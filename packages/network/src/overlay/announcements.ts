@@ -370,15 +370,18 @@ export class Announcements {
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
     const claim = parsed.value
     if (!this.#mayGossip(claim.signer, from)) return undefined
-    const onOverflow = (): void => this.#askForSync(claim.signer, from)
-    if (!canComplete(claim, this.#envelopeOf(claim.signer))) return void this.#askForSync(claim.signer, from)
+    const askForSync = (): undefined => {
+      setNewest(this.#awaited, claim.signer, true, awaitedMax)
+      this.#onUnknownCertificate?.(claim.signer, from)
+    }
+    if (!canComplete(claim, this.#envelopeOf(claim.signer))) return askForSync()
     const validate = (): Verdict<Announcement> => {
       const envelope = completeClaim(claim, this.#envelopeOf(claim.signer))
       if (envelope !== undefined) return this.#validate(claim, envelope, from)
-      this.#askForSync(claim.signer, from)
+      askForSync()
       return ignore('UnknownCertificate', 'its certificate has just changed')
     }
-    return { priority: this.#choosePriority(claim), validate, onOverflow }
+    return { priority: this.#choosePriority(claim), validate, onOverflow: askForSync }
   }
 
   /** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
@@ -399,11 +402,6 @@ export class Announcements {
 
   #envelopeOf(peer: string): Uint8Array | undefined {
     return peer === this.#init.overlay.peerId ? this.own() : this.#signedOf(peer)?.envelope
-  }
-
-  #askForSync(about: string, from: string): void {
-    setNewest(this.#awaited, about, true, awaitedMax)
-    this.#onUnknownCertificate?.(about, from)
   }
 
   /**

@@ -1,4 +1,6 @@
+import { hash } from 'node:crypto'
 import { generateKeyPair } from '@libp2p/crypto/keys'
+import { RecordEnvelope } from '@libp2p/peer-record'
 import { afterEach, expect, test } from 'vitest'
 import {
   completeEnvelope,
@@ -8,6 +10,7 @@ import {
   shortenEnvelope
 } from '../../src/overlay/announcement-envelope.js'
 import { compress } from '../../src/overlay/compression.js'
+import { encodeContainer } from '../../src/overlay/container.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
 import { follow, refusalsOf, startAttacker } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
@@ -48,6 +51,17 @@ test('a change of any byte makes an envelope invalid, so that no announcement ha
   expect(openAnnouncement(envelope, network).verdict).toBe('accept')
   const verdicts = Array.from(envelope, (byte, i) => openAnnouncement(envelope.with(i, byte ^ 0x80), network).verdict)
   expect(new Set(verdicts)).toEqual(new Set(['reject']))
+})
+
+test('a certificate inside the record does not count, because a remembered verification covers only the credentials', async () => {
+  const credentials = encodeContainer({ network, peer: member }, [])
+  const fields = JSON.stringify({ ...contentAt(1), format: 1, epoch: 1, seq: 1, certificate: 'AAAA' })
+  const payload = Buffer.concat([hash('sha256', credentials, 'buffer').subarray(0, 16), Buffer.from(fields)])
+  const kind = { domain: 'instar-announcement', codec: Buffer.from('/instar/announcement'), equals: () => false }
+  const record = (await RecordEnvelope.seal({ ...kind, marshal: () => payload }, key)).marshal()
+  const envelope = Buffer.concat([Buffer.of(record.length >> 8, record.length & 0xff), record, credentials])
+  expect(openAnnouncement(envelope, network)).toMatchObject({ verdict: 'ignore', code: 'NotAnAnnouncement' })
+  expect(readStoredAnnouncement(envelope)).toBeUndefined()
 })
 
 test('a member gossips its certificate once, and a receiver keeps whole envelopes without a sync', async () => {
