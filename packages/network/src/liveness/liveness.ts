@@ -33,7 +33,7 @@ export class Liveness {
       self: overlay.peerId,
       tickMs: this.#tickMs,
       monoMs: () => performance.now(),
-      known: () => announcements.heard().flatMap(({ statement: { peer } }) => (this.#isCertified(peer) ? peer : [])),
+      known: () => this.#listPeers(true),
       neighbours: () => overlay.neighbours(),
       isMember: peer => this.#isCertified(peer) && announcements.isAdmitted(peer),
       isLive: peer => announcements.isLive(peer),
@@ -42,9 +42,7 @@ export class Liveness {
         const peers = new Set(absent.filter(peer => announcements.isLive(peer)))
         this.#justAbsent = { peers, untilMs: performance.now() + lostAfterMs }
         // Roll calls leave out strangers and revoked peers. These are live only while they are connected.
-        const strangers = announcements.heard().flatMap(({ statement: { peer } }) => {
-          return this.#isCertified(peer) || overlay.neighbours().has(peer) ? [] : peer
-        })
+        const strangers = this.#listPeers(false).filter(peer => !overlay.neighbours().has(peer))
         announcements.setSilence(present, undefined)
         announcements.setSilence([...peers, ...strangers], lostAfterMs)
       }
@@ -87,6 +85,13 @@ export class Liveness {
     // Even a clean stop needs a roll call, because the peer may have been the only link to others.
     if (this.#isCertified(peer)) this.#rollCall.suspect(peer)
     else this.#init.announcements.setSilence([peer], 0)
+  }
+
+  #listPeers(isCertified: boolean): string[] {
+    return this.#init.announcements
+      .heard()
+      .filter(({ admission }) => (admission.by === 'certificate') === isCertified)
+      .map(({ statement }) => statement.peer)
   }
 
   #isCertified(peer: string): boolean {

@@ -38,7 +38,7 @@ export function decodeContainer(bytes: Uint8Array): Verdict<Container> {
     if (typeof length !== 'number' || !Number.isSafeInteger(length) || length < 0 || at + length > bytes.length)
       return reject('NotAContainer', 'its parts are longer than the whole message')
     // Copy the part. A view would keep the whole message in memory.
-    parts.push(Uint8Array.from(bytes.subarray(at, at + length)))
+    parts.push(new Uint8Array(bytes.subarray(at, at + length)))
     at += length
   }
   return at === bytes.length ? accept({ header: rest, parts }) : reject('NotAContainer', 'bytes follow its last part')
