@@ -30,6 +30,12 @@ export class Roster {
   #now: Now = { wallMs: 0, monoMs: 0 }
   /** The wall clock interval around `#now` in which no certificate becomes valid or expires. */
   #steady = { fromMs: -Infinity, untilMs: Infinity }
+  #revision = 0
+
+  /** The number of changes to the entries so far. */
+  get revision(): number {
+    return this.#revision
+  }
 
   get size(): number {
     return this.#entries.size
@@ -127,6 +133,7 @@ export class Roster {
       if (entry.admission.by === 'nothing') this.#strangers.add(entry)
       this.#narrowSteady(entry)
     }
+    this.#revision++
     this.#tallies?.update(before, this.#now, entry, this.#now)
   }
 

@@ -214,15 +214,36 @@ export class Announcements {
   }
 
   heard(): readonly HeardAnnouncement[] {
-    return this.#roster.liveFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
+    return this.#withEnvelopes(this.#roster.liveFirst())
   }
 
   /** Returns the announcements that this peer relays: those of admitted peers, live ones first. */
   passedOn(): readonly HeardAnnouncement[] {
-    return this.#roster
-      .liveFirst()
-      .filter(entry => this.#counts(entry))
-      .flatMap(entry => this.#withEnvelope(entry) ?? [])
+    const { state } = this.#init.engine
+    const now = { wallMs: this.#now(), monoMs: this.#init.monoMs() }
+    return this.#withEnvelopes(this.#roster.liveFirst().filter(entry => isAdmitted(state, entry, now)))
+  }
+
+  /** Returns the size of the roster. */
+  heardCount(): number {
+    return this.#roster.size
+  }
+
+  /** Returns a number that rises with each change to the roster. */
+  revision(): number {
+    return this.#roster.revision
+  }
+
+  /** Whether `passedOn` includes a peer. */
+  isPassedOn(peer: string): boolean {
+    const entry = this.#roster.get(peer)
+    return entry !== undefined && this.#counts(entry)
+  }
+
+  /** Whether this peer has yet to choose its first version from the announcements of other peers (§14). */
+  isJoining(): boolean {
+    const { state } = this.#init.engine
+    return !hasJoined(state) && !isAlone(state)
   }
 
   heardOf(peer: string): HeardAnnouncement | undefined {
@@ -342,7 +363,10 @@ export class Announcements {
     const previous = claimed && this.#signedOf(claimed.peer)?.envelope
     const priority = this.#choosePriority(claim.value)
     const verdict = this.#validate(claim.value, envelope, neighbour, silentMs)
-    if (verdict.verdict === 'accept' && (this.#awaited.delete(verdict.value.peer) || verdict.value.peer === neighbour))
+    if (verdict.verdict !== 'accept') return verdict
+    // A newcomer does not gossip the old reports of all members.
+    const isNewReport = priority === 'report' && previous !== undefined
+    if (this.#awaited.delete(verdict.value.peer) || verdict.value.peer === neighbour || isNewReport)
       await this.#relay(shortenEnvelope(envelope, previous), priority)
     return verdict
   }
@@ -406,7 +430,7 @@ export class Announcements {
 
   /**
    * Gossips an announcement from a sync, because this peer does not relay the gossiped copy. That copy has either lacked its certificate,
-   * or it arrives later from the announcing neighbour and counts as a duplicate.
+   * or it arrives later and counts as a duplicate.
    */
   async #relay(envelope: Uint8Array, priority: GossipPriority): Promise<void> {
     await this.#topic.publish(envelope, priority).catch((thrown: unknown) => {
@@ -440,11 +464,16 @@ export class Announcements {
     return entry === undefined ? undefined : this.#signed.get(entry.announcement)
   }
 
-  #withEnvelope(entry: RosterEntry): HeardAnnouncement | undefined {
+  #withEnvelopes(entries: readonly RosterEntry[]): HeardAnnouncement[] {
+    const monoMs = this.#init.monoMs()
+    return entries.map(entry => this.#withEnvelope(entry, monoMs)).filter(each => each !== undefined)
+  }
+
+  #withEnvelope(entry: RosterEntry, monoMs = this.#init.monoMs()): HeardAnnouncement | undefined {
     const { announcement, admission } = entry
     const signed = this.#signed.get(announcement)
     if (signed === undefined) return undefined
-    const silentMs = silentForMs(entry, this.#init.monoMs())
+    const silentMs = silentForMs(entry, monoMs)
     return {
       statement: announcement,
       admission,

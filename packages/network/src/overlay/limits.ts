@@ -148,6 +148,16 @@ export const syncLimits = limits({
   /** The maximum bytes and pages received in one sync exchange. The next exchange fetches the rest. */
   pulledBytesMax: 64 * mebibyte,
   pagesMax: 1000,
+  /** Above this many members, neighbours compare rosters with a peer in turn, and a sync for documents runs beside them. */
+  smallRosterMax: 200,
+  /** A neighbour loses its turn if its page takes longer than `turnMs`. No neighbour waits longer than `turnWaitMs` for its turn. */
+  turnMs: 1000,
+  turnWaitMs: 6000,
+  /** A sync earns one further exchange for this many different members of which it has brought news. */
+  membersPerExchange: 8,
+  /** The time between two syncs that missed gossip causes. It grows with the roster, from the first value to the second. */
+  repairMinMs: 100,
+  repairMaxMs: 2000,
   /** The timeouts for a sync message of which almost nothing arrives, and for a whole sync exchange. */
   messageMs: 10_000,
   exchangeMs: 60_000,

@@ -29,7 +29,8 @@ export async function catchUp(
   signal.throwIfAborted()
   const asked = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
     try {
-      return { peer, heads: headsByRole(await unlessAborted(sync.pullFrom(peer), AbortSignal.timeout(patienceMs))) }
+      const heads = await unlessAborted(sync.pullFrom(peer, 'documents'), AbortSignal.timeout(patienceMs))
+      return { peer, heads: headsByRole(heads) }
     } catch (thrown) {
       // Report the error of this neighbour, and still return the results of the others.
       return { peer, failure: messageOf(thrown) }

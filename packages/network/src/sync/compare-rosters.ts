@@ -1,8 +1,8 @@
-import type { Admission } from '@instar/core'
-import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
+import { defined, listTrouble, type Admission, type Announcement } from '@instar/core'
+import { envelopeBytesMax, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'
-import { bucketOf, digestOf, type Stamp } from './digest.js'
-import { knownStampsMax, pageBytesMax, type Compare, type Differences } from './messages.js'
+import { bucketOf, hashStamps, type Stamp } from './digest.js'
+import { knownStampsMax, pageBytesMax, reportsMax, type Compare, type Differences } from './messages.js'
 
 type Heard = ReturnType<Announcements['passedOn']>[number]
 
@@ -12,56 +12,104 @@ export function stampOf({ statement: { peer, epoch, seq }, silentMs }: Pick<Hear
 
 /** Returns the stamps on which two members should agree: those of all admitted peers, including this one. */
 export function stampsOf(announcements: Announcements): Stamp[] {
+  return listOwnStamp(announcements).concat(announcements.passedOn().map(stampOf))
+}
+
+function listOwnStamp(announcements: Announcements): Stamp[] {
   const own = announcements.own()
   const statement = own && readStoredAnnouncement(own)
-  return [...(statement === undefined ? [] : [{ statement, silentMs: 0 }]), ...announcements.passedOn()].map(stampOf)
+  return statement === undefined ? [] : [stampOf({ statement, silentMs: 0 })]
+}
+
+/** A request, and the share of all buckets that it covers. Buckets that were found equal count as covered. */
+interface Comparison {
+  readonly request: Compare
+  readonly share: number
 }
 
 /** Returns the request for the buckets in which a neighbour's digest differs, or undefined if there are none. */
-export function requestFor(announcements: Announcements, digest: readonly string[]): Compare | undefined {
+export function requestFor(announcements: Announcements, digest: readonly string[]): Comparison | undefined {
   const bucketCount = digest.length
   if (bucketCount === 0) return undefined
-  const differing = digestOf(stampsOf(announcements), bucketCount).flatMap((hash, i) => (hash === digest[i] ? [] : i))
-  // If not all stamps fit, the next exchanges compare other buckets.
-  shuffle(differing)
+  const heard = announcements.heard()
+  const own = Map.groupBy(listOwnStamp(announcements), ([peer]) => bucketOf(peer, bucketCount))
   // List the peers that only the neighbour admits too, or it would send them each time.
-  const stamps = announcements.heard().filter(isNoStranger).map(stampOf)
-  const byBucket = Map.groupBy(stamps, ([peer]) => bucketOf(peer, bucketCount))
+  const byBucket = Map.groupBy(heard.filter(isNoStranger), ({ statement }) => bucketOf(statement.peer, bucketCount))
   // Unheard peers of the ticket come first, so that other peers cannot crowd them out of the answer.
   const unheard = [...announcements.namedPeers].filter(peer => announcements.heardOf(peer) === undefined)
   const known = unheard.map((peer): Stamp => [peer, 0, 0, false])
+  // If not all stamps fit, the next exchanges compare other buckets.
+  const order = [...digest.keys()]
+  shuffle(order)
   const buckets: number[] = []
-  for (const index of differing) {
-    const more = (byBucket.get(index) ?? []).slice(0, knownStampsMax)
-    if (buckets.length > 0 && known.length + more.length > knownStampsMax) break
-    buckets.push(index)
-    known.push(...more)
+  let coveredCount = 0
+  for (const index of order) {
+    const stamps = (byBucket.get(index) ?? []).map(stampOf)
+    const passedOn = stamps.filter(([peer]) => announcements.isPassedOn(peer))
+    if (hashStamps(passedOn.concat(own.get(index) ?? [])) !== digest[index]) {
+      if (buckets.length > 0 && known.length + stamps.length > knownStampsMax) break
+      buckets.push(index)
+      known.push(...stamps.slice(0, knownStampsMax))
+    }
+    coveredCount++
   }
   if (buckets.length === 0) return undefined
-  return { type: 'compare', bucketCount, buckets, known: known.slice(0, knownStampsMax) }
+  return {
+    request: { ...requestReports(announcements, heard), bucketCount, buckets, known: known.slice(0, knownStampsMax) },
+    share: coveredCount / bucketCount
+  }
+}
+
+/** Returns a request for no bucket. Its response has only the failure reports that this peer lacks. */
+export function requestReports(announcements: Announcements, heard: readonly Heard[] = announcements.heard()): Compare {
+  const held = heard.filter(isReport)
+  const reports = announcements.isJoining() || held.length > reportsMax ? undefined : held.map(hashReport)
+  return { type: 'compare', bucketCount: 1, buckets: [], known: [], ...defined({ reports }) }
 }
 
 function isNoStranger({ admission }: Heard): boolean {
   return admission.by !== 'nothing'
 }
 
+function isReport({ statement }: Heard): boolean {
+  return listTrouble(statement).length > 0
+}
+
+function hashReport({ statement }: Heard): string {
+  return hashStamps([stampOf({ statement, silentMs: 0 })])
+}
+
 /**
- * Returns what the asking peer lacks, up to the size limit of a message. The peers that it has listed come first. The others follow in
- * random order, because a newcomer chooses its version from them (§14).
+ * Returns what the asking peer lacks, up to the size limit of a message. Failure reports of all buckets come first, and then the peers that
+ * it has listed. The others follow in random order, because a newcomer chooses its version from them (§14).
+ *
+ * @param sent - the reports that the asking peer has received, for a request that lists none. This function adds to them. With neither
+ * list, reports get no priority, so that the response is a random sample.
  */
-export function differencesFor(announcements: Announcements, request: Compare, asking: string): Differences {
+export function differencesFor(
+  announcements: Pick<Announcements, 'passedOn'>,
+  request: Compare,
+  asking: string,
+  sent?: WeakSet<Announcement>
+): Differences {
   const buckets = new Set(request.buckets)
   const known = new Map(request.known.map(stamp => [stamp[0], stamp]))
-  const compared = announcements
-    .passedOn()
-    .filter(({ statement: { peer } }) => peer !== asking && buckets.has(bucketOf(peer, request.bucketCount)))
-  const { listed = [], others = [] } = Object.groupBy(compared, ({ statement }) =>
-    known.has(statement.peer) ? 'listed' : 'others'
-  )
+  const held = request.reports && new Set(request.reports)
+  const lacksReport = (heard: Heard): boolean => (held?.has(hashReport(heard)) ?? sent?.has(heard.statement)) === false
+  const groups = Object.groupBy(announcements.passedOn(), heard => {
+    const { peer } = heard.statement
+    if (peer === asking) return 'skipped'
+    if (isReport(heard) && lacksReport(heard)) return 'reports'
+    if (!buckets.has(bucketOf(peer, request.bucketCount))) return 'skipped'
+    return known.has(peer) ? 'listed' : 'others'
+  })
+  const { reports = [], listed = [], others = [] } = groups
+  // The asking peer is most likely to lack the newest reports.
+  reports.sort((a, b) => b.receivedAtMs - a.receivedAtMs)
   const lacking: Heard[] = []
   const disputed: Stamp[] = []
   let bytes = 0
-  for (const heard of [...listed, ...toSample(others, ({ silentMs }) => silentMs === 0)]) {
+  for (const heard of [...reports, ...listed, ...toSample(others, ({ silentMs }) => silentMs === 0)]) {
     const { statement, envelope, silentMs } = heard
     const [, epoch = 0, seq = 0, isLive] = known.get(statement.peer) ?? []
     const lead = statement.epoch - epoch || statement.seq - seq
@@ -72,12 +120,19 @@ export function differencesFor(announcements: Announcements, request: Compare, a
     bytes += envelope.length
     if (bytes <= pageBytesMax && lacking.length < knownStampsMax) lacking.push(heard)
   }
+  for (const { statement } of lacking.filter(isReport)) sent?.add(statement)
   return {
     type: 'differences',
     announcements: lacking.map(({ envelope }) => envelope),
     silences: lacking.map(({ silentMs }) => Math.ceil(silentMs / 1000)),
     disputed
   }
+}
+
+/** Whether a response is so large that its sender may have left announcements out. */
+export function isFullPage({ announcements }: Differences): boolean {
+  const bytes = announcements.reduce((sum, { length }) => sum + length, 0)
+  return announcements.length >= knownStampsMax || bytes + envelopeBytesMax > pageBytesMax
 }
 
 /** A newcomer's sample begins with this many certified peers of each class, so that it cannot miss a small class. */

@@ -1,7 +1,7 @@
 // Two neighbours compare their rosters in three steps, and stop as soon as they agree: one hash of all stamps, one hash for each bucket of
 // stamps, and the stamps of the buckets that differ.
 
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 
 /** Identifies an announcement by its peer, epoch and sequence number, and says whether that peer is up. */
@@ -21,9 +21,32 @@ export function bucketOf(peer: string, bucketCount: number): number {
 
 /** Returns a hash for each bucket. The order of the stamps does not matter. */
 export function digestOf(stamps: readonly Stamp[], bucketCount: number): string[] {
-  const buckets = Map.groupBy(stamps, ([peer]) => bucketOf(peer, bucketCount))
-  return Array.from({ length: bucketCount }, (_, index) => {
-    const lines = (buckets.get(index) ?? []).map(stamp => stamp.join(' ')).sort()
-    return createHash('sha256').update(lines.join('\n')).digest('base64url').slice(0, 12)
-  })
+  if (bucketCount === 1) return [hashStamps(stamps)]
+  const buckets = Map.groupBy(stamps, stamp => bucketOf(stamp[0], bucketCount))
+  return Array.from({ length: bucketCount }, (_, index) => hashStamps(buckets.get(index) ?? []))
+}
+
+/** Returns the hash of one bucket. */
+export function hashStamps(stamps: readonly Stamp[]): string {
+  const lines = stamps.map(stamp => `${stamp[0]} ${stamp[1]} ${stamp[2]} ${stamp[3]}`).sort()
+  return hash('sha256', lines.join('\n'), 'base64url').slice(0, 12)
+}
+
+/** The two digests that a hello can carry. Each is computed on demand, and only once. */
+export class Digests {
+  readonly #stamps: readonly Stamp[]
+  #whole: string[] | undefined
+  #byBucket: string[] | undefined
+
+  constructor(stamps: readonly Stamp[]) {
+    this.#stamps = stamps
+  }
+
+  whole(): string[] {
+    return (this.#whole ??= digestOf(this.#stamps, 1))
+  }
+
+  byBucket(): string[] {
+    return (this.#byBucket ??= digestOf(this.#stamps, bucketCountFor(this.#stamps.length)))
+  }
 }

@@ -4,16 +4,23 @@ import type { Connection, Stream } from '@libp2p/interface'
 import pLimit, { type LimitFunction } from 'p-limit'
 import type { Logger } from 'pino'
 import { withTimeout } from '@instar/rpc'
+import type { Liveness } from '../liveness/liveness.js'
 import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { AddressNews } from './address-news.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
-import { askDetails, pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
+import { askDetails, pull, serve, type ExchangeInit, type Pulled, type Scope } from './exchange.js'
+import { FollowUps } from './follow-ups.js'
 import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol, type Details } from './messages.js'
+import { RosterExchange } from './roster-exchange.js'
 import { Serving } from './serving.js'
 
-export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead' | 'addresses'> {
+export interface ExchangeRunnerInit extends Omit<
+  ExchangeInit,
+  'pulledBytesMax' | 'onAhead' | 'onAccepted' | 'addresses' | 'rosters'
+> {
+  readonly liveness: Pick<Liveness, 'dispute'>
   readonly limits?: Partial<typeof syncLimits>
   readonly refusals?: Refusals
   readonly random?: () => number
@@ -27,6 +34,9 @@ export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' 
 /** An operator waits for this answer. */
 const outputTimeoutMs = 4000
 
+/** Why an exchange runs. Each purpose has its own queue, so that a halt does not wait behind the pages of a large roster. */
+type Purpose = 'all' | 'documents'
+
 interface Pulling {
   readonly done: Promise<Heads>
   again: Promise<Heads> | undefined
@@ -35,27 +45,39 @@ interface Pulling {
 /** Runs sync exchanges in both directions, limits their number, and bans peers that misbehave in them. `Sync` decides when to start one. */
 export class ExchangeRunner {
   readonly #init: ExchangeRunnerInit
-  readonly #pulling = new Map<string, Pulling>()
+  readonly #pulling: Record<Purpose, Map<string, Pulling>> = { all: new Map(), documents: new Map() }
+  /** The neighbours with which a sync has completed since they connected. */
+  readonly #synced = new Set<string>()
   /**
    * Admitted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
    * take all other peers for silent, and upgrade before its turn.
    */
-  readonly #slots: Record<'admitted' | 'others', LimitFunction>
+  readonly #slots: Record<'admitted' | 'others' | 'documents', LimitFunction>
   readonly #stopped = new AbortController()
   readonly #exchange: ExchangeInit
   readonly #limits: typeof syncLimits
   readonly #doubts: FalseClaimBackoff
   readonly #serving: Serving
+  readonly #followUps: FollowUps
 
   constructor(init: ExchangeRunnerInit) {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
-    this.#slots = { admitted: pLimit(this.#limits.pullsMax), others: pLimit(this.#limits.pullsMax) }
+    const limits = this.#limits
+    const { pullsMax } = limits
+    this.#slots = { admitted: pLimit(pullsMax), others: pLimit(pullsMax), documents: pLimit(pullsMax) }
+    this.#followUps = new FollowUps({
+      limits,
+      rosterSize: () => init.announcements.heardCount(),
+      pull: peer => this.pullFrom(peer)
+    })
     this.#exchange = {
       ...init,
       addresses: new AddressNews(),
       pulledBytesMax: this.#limits.pulledBytesMax,
-      onAhead: peer => this.pullSoon(peer)
+      rosters: new RosterExchange({ ...init, limits, followUps: this.#followUps }),
+      onAhead: peer => this.pullSoon(peer, 'documents'),
+      onAccepted: peer => this.pullSoon(peer)
     }
     const now = init.now ?? Date.now
     this.#doubts = new FalseClaimBackoff(now)
@@ -70,8 +92,11 @@ export class ExchangeRunner {
     })
     overlay.on('disconnected', peer => {
       this.#exchange.addresses.forget(peer)
+      this.#exchange.rosters.forget(peer)
+      this.#followUps.forget(peer)
       this.#init.credentials?.forget(peer)
     })
+    overlay.on('left', peer => this.#synced.delete(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
     // New admission keys turn members into strangers, which a private network's gossip leaves out. They need those keys to come back.
@@ -86,7 +111,9 @@ export class ExchangeRunner {
 
   async stop(): Promise<void> {
     this.#stopped.abort()
-    await Promise.allSettled([...this.#pulling.values()].map(each => each.again ?? each.done))
+    this.#followUps.stop()
+    const { all, documents } = this.#pulling
+    await Promise.allSettled([...all.values(), ...documents.values()].map(each => each.again ?? each.done))
   }
 
   /**
@@ -95,29 +122,37 @@ export class ExchangeRunner {
    *
    * If the exchange fails, the promise rejects, and this peer tries another neighbour. A peer that sent invalid data or was too slow is
    * banned.
+   *
+   * @param wanted - with `documents`, an exchange in a large network fetches no announcements except failure reports
    */
-  pullFrom(peer: string): Promise<Heads> {
-    const now = this.#pulling.get(peer)
-    if (now === undefined) return this.#begin(peer, new Set([peer]))
+  pullFrom(peer: string, wanted: Purpose = 'all'): Promise<Heads> {
+    const purpose = wanted === 'documents' && this.#maySkipRoster(peer) ? wanted : 'all'
+    const now = this.#pulling[purpose].get(peer)
+    if (now === undefined) return this.#begin(peer, purpose, new Set([peer]))
     // Queue a second exchange, because the other peer may have received new documents since the running exchange started.
-    const again = () => this.pullFrom(peer)
+    const again = () => this.pullFrom(peer, purpose)
     now.again ??= now.done.then(again, again)
     return now.again
   }
 
   /** Like `pullFrom`, for a peer that claims to have new documents. Rejects immediately if the peer has recently made false claims. */
-  pullOnClaim(peer: string): Promise<Heads> {
-    if (!this.#doubts.has(peer)) return this.pullFrom(peer)
+  pullOnClaim(peer: string, purpose?: Purpose): Promise<Heads> {
+    if (!this.#doubts.has(peer)) return this.pullFrom(peer, purpose)
     this.#init.refusals?.count('sync', 'EmptyClaim', peer)
     const message = `Peer ${peer} recently claimed to have new documents but sent none, so it is asked again later.`
     return Promise.reject(new InstarError('Unreachable', message))
   }
 
   /** Like `pullOnClaim`, but does not wait, and only logs a failure. */
-  pullSoon(peer: string): void {
-    this.pullOnClaim(peer).catch((thrown: unknown) => {
+  pullSoon(peer: string, purpose?: Purpose): void {
+    this.pullOnClaim(peer, purpose).catch((thrown: unknown) => {
       this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed')
     })
+  }
+
+  /** See {@link FollowUps.noteMissedGossip}. */
+  noteMissedGossip(peer: string): void {
+    this.#followUps.noteMissedGossip(peer)
   }
 
   /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
@@ -144,30 +179,37 @@ export class ExchangeRunner {
     return peers[Math.floor(random() * peers.length)]
   }
 
-  #begin(peer: string, tried: Set<string>): Promise<Heads> {
-    const inSlot = this.#slots[this.isAdmitted(peer) ? 'admitted' : 'others']
-    const done = inSlot(() => this.#run(peer)).finally(() => this.#pulling.delete(peer))
-    this.#pulling.set(peer, { done, again: undefined })
+  #maySkipRoster(peer: string): boolean {
+    const { announcements } = this.#init
+    const isLarge = announcements.heardCount() > this.#limits.smallRosterMax
+    return isLarge && this.#synced.has(peer) && !announcements.isJoining() && this.isAdmitted(peer)
+  }
+
+  #begin(peer: string, purpose: Purpose, tried: Set<string>): Promise<Heads> {
+    const inSlot = this.#slots[purpose === 'documents' ? purpose : this.isAdmitted(peer) ? 'admitted' : 'others']
+    const done = inSlot(() => this.#run(peer, purpose)).finally(() => this.#pulling[purpose].delete(peer))
+    this.#pulling[purpose].set(peer, { done, again: undefined })
     done.catch(() => this.#askAnother(tried))
     return done
   }
 
   #askAnother(tried: Set<string>): void {
     if (this.#stopped.signal.aborted || tried.size > 3) return
-    const next = this.pickNeighbour(each => !tried.has(each) && !this.#pulling.has(each))
+    const next = this.pickNeighbour(each => !tried.has(each) && !this.#pulling.all.has(each))
     if (next === undefined) return
-    this.#begin(next, tried.add(next)).catch((thrown: unknown) => {
+    this.#begin(next, 'all', tried.add(next)).catch((thrown: unknown) => {
       this.#init.log.debug({ peer: next, cause: messageOf(thrown) }, 'an exchange failed')
     })
   }
 
-  async #run(peer: string): Promise<Heads> {
+  async #run(peer: string, purpose: Purpose): Promise<Heads> {
+    const scope: Scope = purpose === 'documents' ? 'reports' : this.#followUps.isFarBehind(peer) ? 'nextPage' : 'page'
     const limit = withTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     let pulled: Pulled
     try {
       limit.throwIfAborted()
       const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
-      pulled = await this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer))
+      pulled = await this.#converse(stream, limit, frames => pull(this.#exchange, frames, peer, scope))
     } catch (thrown) {
       this.#exchange.addresses.forget(peer)
       this.#judge(peer, thrown)
@@ -197,7 +239,11 @@ export class ExchangeRunner {
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
     if (pulled.outcome === 'more') this.pullSoon(peer)
-    else if (pulled.outcome !== 'withheld') this.#init.onComplete(peer, pulled.isNewcomer)
+    else if (pulled.outcome === 'withheld') this.#synced.delete(peer)
+    else {
+      if (this.#init.overlay.neighbours().has(peer)) this.#synced.add(peer)
+      this.#init.onComplete(peer, pulled.isNewcomer)
+    }
   }
 
   async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {
@@ -215,6 +261,7 @@ export class ExchangeRunner {
     } catch (thrown) {
       stream.abort(thrown as Error)
       this.#exchange.addresses.forget(peer)
+      this.#exchange.rosters.forget(peer)
       // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
       if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#judge(peer, thrown)
     } finally {

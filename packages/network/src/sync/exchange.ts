@@ -1,7 +1,6 @@
 import { defined, InstarError } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Credentials } from './credentials.js'
-import type { Liveness } from '../liveness/liveness.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
@@ -9,10 +8,18 @@ import type { Overlay } from '../overlay/overlay.js'
 import { headsForStrangers, isForMembersOnly, isPublicInPrivate } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
 import type { AddressNews } from './address-news.js'
-import { differencesFor, requestFor, stampOf, stampsOf } from './compare-rosters.js'
-import { bucketCountFor, digestOf } from './digest.js'
+import { stampOf } from './compare-rosters.js'
 import { PeerLied, type Frames } from './frames.js'
-import { addressesMax, firstPage, type Details, type Hello, type Pull, type SyncMessage } from './messages.js'
+import {
+  addressesMax,
+  firstPage,
+  type Compare,
+  type Details,
+  type Hello,
+  type Pull,
+  type SyncMessage
+} from './messages.js'
+import type { RosterExchange } from './roster-exchange.js'
 import { type AdmissionService } from '../admission/admission-service.js'
 
 export interface ExchangeInit {
@@ -20,7 +27,7 @@ export interface ExchangeInit {
   readonly network: string
   readonly trust: TrustService
   readonly announcements: Announcements
-  readonly liveness: Pick<Liveness, 'dispute'>
+  readonly rosters: RosterExchange
   readonly addresses: AddressNews
   /** The most bytes to receive in one exchange. Default: the value in `syncLimits`. */
   readonly pulledBytesMax?: number
@@ -34,6 +41,8 @@ export interface ExchangeInit {
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */
   onAhead(peer: string): void
+  /** Runs if the other peer no longer takes this one for a stranger. */
+  onAccepted(peer: string): void
 }
 
 export interface Pulled {
@@ -47,16 +56,22 @@ export interface Pulled {
   readonly isNewcomer: boolean
 }
 
+/**
+ * Which announcements an exchange fetches: only failure reports, or a page of all that differ. With `nextPage`, the rosters are known to
+ * differ, so neither side hashes its whole roster.
+ */
+export type Scope = 'reports' | 'page' | 'nextPage'
+
 /** Runs the initiating side of a sync exchange: sends the hello, then requests documents until none are missing. */
-export async function pull(init: ExchangeInit, frames: Frames, peer: string): Promise<Pulled> {
-  const { announcements, overlay } = init
+export async function pull(init: ExchangeInit, frames: Frames, peer: string, scope: Scope = 'page'): Promise<Pulled> {
+  const { announcements, overlay, rosters } = init
   const wasUnknown = !overlay.privacy.mayKnow(peer)
   const heard = announcements.heardOf(peer)
   // If two copies of the other peer are running, each discovers the other by the newest announcement with their id (§13).
   const ofCopy = heard?.statement.run?.other === undefined ? undefined : heard.envelope
   await frames.send(
     helloOf(init, peer, {
-      digest: digestOf(stampsOf(announcements), 1),
+      digest: scope === 'nextPage' ? [] : rosters.digests().whole(),
       known: heard === undefined ? [] : [stampOf(heard)],
       announcements: [announcements.own(), ofCopy].filter(each => each !== undefined)
     })
@@ -78,17 +93,15 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
   const hasJoined =
     heard !== undefined || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
-  if (announcements.believes(peer) && overlay.privacy.mayKnow(peer)) await pullAnnouncements(init, frames, hello, peer)
+  if (announcements.believes(peer) && overlay.privacy.mayKnow(peer)) {
+    const ask = async (request: Compare) => {
+      await frames.send(request)
+      return expectType(await frames.receive(), 'differences')
+    }
+    if (scope !== 'reports') await rosters.pullPage(peer, hello.digest, ask)
+    else if (hello.digest.length > 0) await rosters.pullReports(peer, ask)
+  }
   return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }
-}
-
-async function pullAnnouncements(init: ExchangeInit, frames: Frames, hello: Hello, peer: string): Promise<void> {
-  const request = requestFor(init.announcements, hello.digest)
-  if (request === undefined) return
-  await frames.send(request)
-  const { announcements, silences, disputed } = expectType(await frames.receive(), 'differences')
-  await hearAnnouncements(init, peer, announcements, silences)
-  if (disputed.length > 0) init.liveness.dispute(disputed.flatMap(([each, , , isLive]) => (isLive ? each : [])))
 }
 
 async function pullDocuments(
@@ -129,6 +142,7 @@ export async function askDetails(init: ExchangeInit, frames: Frames, peer: strin
 
 /** Runs the responding side of a sync exchange, until the initiator ends the exchange. */
 export async function serve(init: ExchangeInit, frames: Frames, peer: string): Promise<void> {
+  let hasJoined = false
   for (let messages = 0; messages <= syncLimits.pagesMax; messages++) {
     const message = await frames.receive()
     if (message === undefined) return
@@ -136,8 +150,8 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
       throw new PeerLied(`it sent ${message.type} without a request`)
     // A comparison costs much work, so it ends the exchange.
     if (message.type === 'compare') {
-      const asked = init.overlay.privacy.mayKnow(peer) ? message : { ...message, buckets: [] }
-      return frames.send(differencesFor(init.announcements, asked, peer))
+      if (init.overlay.privacy.mayKnow(peer)) return frames.send(init.rosters.respond(peer, message, hasJoined))
+      return frames.send({ type: 'differences', announcements: [], silences: [], disputed: [] })
     }
     if (message.type === 'askOutput') {
       const mayRead = init.credentials?.acceptsForDetails(peer, message.credential) === true
@@ -150,6 +164,7 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     // A hello costs much work, and only whole exchanges are rate-limited.
     if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
     greet(init, message, peer)
+    hasJoined = message.announcements.length > 0
     const answer = answerTo(init, message, peer)
     await hear(init, message, peer)
     // A peer sends its own provisional certificate last.
@@ -159,7 +174,8 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
       confirmed === undefined ? answer : { ...answer, certificates: [...answer.certificates, confirmed] }
     )
     const hasAccepted = message.isWithheld !== true && init.credentials?.isRefusedBy(peer) === true
-    if (hasAccepted || init.trust.isBehind(message.heads)) init.onAhead(peer)
+    if (hasAccepted) init.onAccepted(peer)
+    else if (init.trust.isBehind(message.heads)) init.onAhead(peer)
   }
 }
 
@@ -176,7 +192,7 @@ function documentsFor({ trust, overlay, credentials }: ExchangeInit, { heads, cr
 
 function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
   const { announcements } = init
-  const stamps = stampsOf(announcements)
+  const digests = init.rosters.digests()
   const own = announcements.own()
   const stated = own && readStoredAnnouncement(own)
   const hasOwn = hello.known.some(([, epoch, seq]) => epoch === stated?.epoch && seq === stated.seq)
@@ -184,7 +200,7 @@ function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
   const theirs = announcements.heardOf(peer)?.envelope
   const hasTheirs = theirs !== undefined && hello.announcements.some(each => Buffer.compare(each, theirs) === 0)
   return helloOf(init, peer, {
-    digest: digestOf(stamps, 1)[0] === hello.digest[0] ? [] : digestOf(stamps, bucketCountFor(stamps.length)),
+    digest: hello.digest.length > 0 && hello.digest[0] === digests.whole()[0] ? [] : digests.byBucket(),
     known: [],
     announcements: [hasOwn ? undefined : own, hasTheirs ? undefined : theirs].filter(each => each !== undefined)
   })
@@ -242,22 +258,10 @@ function isHeard({ overlay, announcements }: ExchangeInit, peer: string): boolea
 }
 
 async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<void> {
-  if (isHeard(init, peer)) await hearAnnouncements(init, peer, hello.announcements, [])
+  if (isHeard(init, peer)) await init.rosters.hear(peer, hello.announcements)
   // Ignore the result. This peer may not know the certificate's signing keys yet, so a failed check does not prove that the sender
   // misbehaved.
   for (const certificate of hello.certificates) await init.certificates?.offer(certificate)
-}
-
-async function hearAnnouncements(
-  { announcements }: ExchangeInit,
-  peer: string,
-  envelopes: readonly Uint8Array[],
-  silences: readonly number[]
-): Promise<void> {
-  for (const [i, envelope] of envelopes.entries()) {
-    const verdict = await announcements.hearFrom(peer, envelope, (silences[i] ?? 0) * 1000)
-    if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
-  }
 }
 
 function expectType<T extends SyncMessage['type']>(

@@ -24,6 +24,8 @@ export const frameBytesMax = 1024 * 1024
 /** The maximum bytes of documents or announcements in one message. The remaining space is for the header. */
 export const pageBytesMax = 640 * 1024
 export const knownStampsMax = 1000
+/** The maximum number of failure reports that a request lists. */
+export const reportsMax = 4000
 export const addressesMax = 32
 const certificatesMax = 4
 
@@ -110,7 +112,7 @@ const helloSchema = z.object({
   clockMs: z.int().min(0),
   heads: z.unknown(),
   peers: z.array(peerSchema).max(addressesMax),
-  /** The hashes of the sender's roster. A request has one. An answer has one for each bucket, or none if the rosters are equal. */
+  /** The hashes of the sender's roster. A request has at most one. An answer has one for each bucket, or none if the rosters are equal. */
   digest: z.array(z.string().max(64)).max(bucketsMax),
   /** In a request: the receiver's announcement that the sender has, if any. The answer then leaves it out. */
   known: stampsSchema,
@@ -129,7 +131,9 @@ const headerSchema = z.discriminatedUnion('type', [
     bucketCount: z.int().min(1).max(bucketsMax),
     buckets: z.array(z.int()).max(bucketsMax),
     /** What the sender has in these buckets. */
-    known: stampsSchema
+    known: stampsSchema,
+    /** A hash of each failure report that the sender has, in any bucket. Absent if it needs a random sample, or has too many reports. */
+    reports: z.array(z.string().max(64)).max(reportsMax).optional()
   }),
   z.object({
     type: z.literal('differences'),

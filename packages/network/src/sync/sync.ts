@@ -52,8 +52,11 @@ export class Sync {
       if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
     })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
-    // Each neighbour has its own limit, so that one that withholds the certificate cannot hide the announcement.
-    this.#init.announcements.onUnknownCertificate((peer, from) => this.#askAgain(from, `${from} about ${peer}`))
+    // Each neighbour gets its turn, so that one that withholds the certificate cannot hide the announcement. Strangers take no turns.
+    this.#init.announcements.onUnknownCertificate((_, from) => {
+      if (this.#runner.isAdmitted(from)) this.#runner.noteMissedGossip(from)
+      else this.#askAgain(from, `the certificate of ${from}`)
+    })
     this.#plan()
   }
 
@@ -64,13 +67,13 @@ export class Sync {
   }
 
   /** See {@link ExchangeRunner.pullFrom}. */
-  pullFrom(peer: string): Promise<Heads> {
-    return this.#runner.pullFrom(peer)
+  pullFrom(peer: string, purpose?: 'documents'): Promise<Heads> {
+    return this.#runner.pullFrom(peer, purpose)
   }
 
   /** See {@link ExchangeRunner.pullOnClaim}. */
   pullOnClaim(peer: string): Promise<Heads> {
-    return this.#runner.pullOnClaim(peer)
+    return this.#runner.pullOnClaim(peer, 'documents')
   }
 
   /** See {@link ExchangeRunner.askForDetails}. */
@@ -103,7 +106,7 @@ export class Sync {
     // Sync if the announcement names a newer version than this peer knows (R3).
     // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
     if (newest > trust.newest().version) {
-      if (from === peer) this.#runner.pullSoon(from)
+      if (from === peer) this.#runner.pullSoon(from, 'documents')
       else this.#askAgain(from, peer)
     }
     // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
@@ -117,7 +120,7 @@ export class Sync {
     const nowMs = this.#nowMs()
     if (nowMs - (this.#askedAtMs.get(claimant) ?? -Infinity) < askAgainMs) return
     setNewest(this.#askedAtMs, claimant, nowMs, claimantsMax)
-    this.#runner.pullSoon(from)
+    this.#runner.pullSoon(from, 'documents')
   }
 
   #onComplete(peer: string, isNewcomer: boolean): void {

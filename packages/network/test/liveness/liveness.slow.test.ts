@@ -93,7 +93,7 @@ test("a sync sends only what differs, and a member's report of a death makes no 
   const [changed, slandered] = [crowd[0]!, crowd[1]!]
   await first.announcements.submit(await changed.sealed(2), 'operator')
   first.announcements.setSilence([slandered.id], day)
-  const request = requestFor(second.announcements, digestAt(first))!
+  const { request } = requestFor(second.announcements, digestAt(first))!
   expect(request.buckets.length).toBeLessThanOrEqual(2)
   expect(differencesFor(first.announcements, request, second.id)).toMatchObject({
     silences: [0],

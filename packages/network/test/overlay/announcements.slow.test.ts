@@ -31,7 +31,7 @@ test('a new neighbour receives the announcements of all known peers at once', as
   expect([...late.statements.keys()].sort()).toEqual([first.id, second.id].sort())
 })
 
-test("a peer gossips a neighbour's own announcement that arrived by sync", async () => {
+test("a peer gossips a neighbour's own announcement and a new failure that arrived by sync", async () => {
   const first = await startPeer({ network })
   const second = await startPeer({ network, bootstrap: [first.address] })
   await until(() => first.announcements.followers().includes(second.id), 'the second peer subscribes')
@@ -40,6 +40,9 @@ test("a peer gossips a neighbour's own announcement that arrived by sync", async
   const { peer } = statementOf(key)
   await first.announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), 0)
   await until(() => second.statements.has(peer), 'the second peer receives the announcement without a sync')
+  const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'failed' } as const]
+  await first.announcements.hearFrom('other', await sealAnnouncement(statementOf(key, { seq: 2, versions }), key), 0)
+  await until(() => second.statements.get(peer)?.seq === 2, 'the second peer receives the failure')
 })
 
 test('among many live peers, a new reason for a wait is not worth an announcement', async () => {

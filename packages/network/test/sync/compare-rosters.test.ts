@@ -1,6 +1,9 @@
-import { type Admission } from '@instar/core'
+import { type Admission, type Announcement } from '@instar/core'
 import { expect, test } from 'vitest'
-import { toSample } from '../../src/sync/compare-rosters.js'
+import type { Announcements } from '../../src/overlay/announcements.js'
+import { differencesFor, requestFor, requestReports, stampsOf, toSample } from '../../src/sync/compare-rosters.js'
+import { bucketsMax, digestOf } from '../../src/sync/digest.js'
+import { decodeMessage, encodeMessage, reportsMax, type Compare } from '../../src/sync/messages.js'
 
 function peersOf(length: number, admission: Admission) {
   return Array.from({ length }, () => ({ admission }))
@@ -38,4 +41,54 @@ test('the sample has the live peers of a class before its silent ones', () => {
   const live = peersOf(30, certified('Large'))
   const sample = toSample([...peersOf(2000, certified('Large')), ...live], peer => live.includes(peer))
   expect(sample.slice(0, 30).every(peer => live.includes(peer))).toBe(true)
+})
+
+/** Returns 10,000 announcements with the sequence number `seq`. The first `failedCount` report a failure, and have the number 9. */
+function createRoster(seq: number, failedCount: number, isJoining = false): Announcements {
+  const heard = Array.from({ length: 10_000 }, (_, index) => ({
+    statement: {
+      ...{ peer: `${index}`.padStart(52, 'x'), epoch: 1, seq: index < failedCount ? 9 : seq },
+      versions: [{ version: 2, phase: index < failedCount ? 'failed' : 'waiting' }]
+    },
+    ...{ envelope: { length: 1600, index }, admission: certified('Toy'), silentMs: 0, receivedAtMs: index }
+  }))
+  return {
+    ...{ heard: () => (isJoining ? [] : heard), passedOn: () => heard, own: () => undefined, namedPeers: new Set() },
+    ...{ isPassedOn: () => true, isJoining: () => isJoining }
+  } as unknown as Announcements
+}
+
+const ask = (asker: Announcements, server: Announcements): Compare =>
+  requestFor(asker, digestOf(stampsOf(server), bucketsMax))!.request
+
+/** Returns the indexes of the announcements in the response. */
+function respond(server: Announcements, request: Compare, sent?: WeakSet<Announcement>): number[] {
+  const { announcements } = differencesFor(server, request, 'asker', sent)
+  return announcements.map(each => (each as unknown as { index: number }).index)
+}
+
+test('the one missing failure report comes first among thousands of differences, and no known report comes', () => {
+  const [asker, server] = [createRoster(1, 1000), createRoster(2, 1001)]
+  const page = respond(server, ask(asker, server))
+  expect([page[0], Math.min(...page), page.length]).toEqual([1000, 1000, 409])
+  expect(respond(server, requestReports(asker))).toEqual([1000])
+})
+
+test('a request of 0.4.0 gets the failure reports of all buckets, the newest first, and each only once', () => {
+  const [server, sent] = [createRoster(2, 500), new WeakSet<Announcement>()]
+  const pages = [1, 2, 3].map(() => respond(server, { type: 'compare', bucketCount: 9, buckets: [], known: [] }, sent))
+  expect(pages.flat()).toEqual(Array.from({ length: 500 }, (_, i) => 499 - i))
+})
+
+test("failure reports do not fill a newcomer's sample", () => {
+  const server = createRoster(1, 500)
+  const page = respond(server, ask(createRoster(1, 0, true), server))
+  expect(page).toHaveLength(409)
+  // The expected number is 20.
+  expect(page.filter(index => index < 500).length).toBeLessThan(60)
+})
+
+test.each([reportsMax, reportsMax + 1])('the request of a peer with %i failure reports is a valid message', count => {
+  const request = ask(createRoster(1, count), createRoster(2, count))
+  expect(decodeMessage(encodeMessage(request))).toMatchObject({ verdict: 'accept' })
 })

@@ -1,0 +1,135 @@
+// One exchange brings one page of announcements. Further exchanges follow for two reasons: a page has left a gap, or this peer has missed
+// gossip. They run one at a time, and the neighbours take turns (§13).
+//
+// During a roll-out, two rosters always differ by the gossip in flight. A sync would fetch it at several times the cost. So a gap waits
+// while it is smaller than the gossip of the last few seconds.
+
+import { TokenBuckets } from '@instar/core'
+import { waitAtMost } from '@instar/rpc'
+import type { syncLimits } from '../overlay/limits.js'
+
+interface FollowUpsInit {
+  readonly limits: typeof syncLimits
+  readonly rosterSize: () => number
+  /** Runs one exchange, which calls `notePage` if it compares the rosters. */
+  readonly pull: (peer: string) => Promise<unknown>
+}
+
+/** The result of one comparison. */
+interface Page {
+  /** The admitted members of which it has brought news. */
+  readonly members: readonly string[]
+  /** An estimate of how many announcements this peer lacked. It is 0 if none is left, and infinite if gossip will not bring them. */
+  readonly gap: number
+}
+
+/** The totals of an unfinished sync with one neighbour. */
+interface Progress {
+  readonly members: Set<string>
+  readonly exchanges: number
+  readonly gap: number
+}
+
+/** The time constant with which the count of recent gossip decays. Gossip is in flight for about a second. */
+const recentMs = 4000
+const repairMsPerMember = 0.2
+const recheckMs = 100
+/** A slow exchange delays the next one by at most this time. */
+const patienceMs = 2000
+/** Follow-ups use this share of a neighbour's rate limit. The rest remains for documents. */
+const rateShare = 0.75
+
+/** Decides when a sync goes on with another exchange. */
+export class FollowUps {
+  readonly #init: FollowUpsInit
+  readonly #unfinished = new Map<string, Progress>()
+  readonly #missed = new Set<string>()
+  readonly #running = new Set<string>()
+  readonly #rates: TokenBuckets
+  #gossip = { count: 0, atMs: 0 }
+  #repairsFromMs = 0
+  #isBusy = false
+  #isStopped = false
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(init: FollowUpsInit) {
+    this.#init = init
+    this.#rates = new TokenBuckets({
+      perSecond: (rateShare * init.limits.servedPerMinute) / 60,
+      atOnce: rateShare * init.limits.servedAtOnce,
+      now: () => performance.now()
+    })
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    clearTimeout(this.#timer)
+  }
+
+  /** Adds to the number of new announcements that gossip has brought. */
+  countGossip(count: number): void {
+    this.#gossip = { count: this.#recentGossip() + count, atMs: performance.now() }
+  }
+
+  /** Continues or ends the sync with a neighbour. */
+  notePage(peer: string, page: Page): void {
+    const { members = new Set<string>(), exchanges = 0 } = this.#unfinished.get(peer) ?? {}
+    this.#unfinished.delete(peer)
+    const countBefore = members.size
+    for (const member of page.members) members.add(member)
+    // Each member counts once, because a liar can sign any number of its own announcements.
+    const hasEarned = members.size > Math.max(countBefore, exchanges * this.#init.limits.membersPerExchange)
+    if (page.gap === 0 || !hasEarned) return
+    this.#unfinished.set(peer, { members, exchanges: exchanges + 1, gap: page.gap })
+    this.#plan(0)
+  }
+
+  /** Requests an exchange with a neighbour whose gossip this peer has missed. One exchange serves all requests before its start. */
+  noteMissedGossip(peer: string): void {
+    this.#missed.add(peer)
+    this.#plan(0)
+  }
+
+  /** Whether the last comparison with a neighbour has left a gap that gossip will not close. */
+  isFarBehind(peer: string): boolean {
+    return this.#unfinished.get(peer)?.gap === Infinity
+  }
+
+  /** Call it when a neighbour has disconnected. */
+  forget(peer: string): void {
+    this.#unfinished.delete(peer)
+    this.#missed.delete(peer)
+  }
+
+  #recentGossip(): number {
+    return this.#gossip.count * Math.exp((this.#gossip.atMs - performance.now()) / recentMs)
+  }
+
+  #plan(delayMs: number): void {
+    if (this.#isBusy || this.#isStopped || this.#unfinished.size + this.#missed.size === 0) return
+    this.#isBusy = true
+    this.#timer = setTimeout(() => void this.#runNext(), delayMs)
+  }
+
+  async #runNext(): Promise<void> {
+    const gossipCount = this.#recentGossip()
+    const missed = performance.now() >= this.#repairsFromMs ? this.#missed : []
+    const ahead = [...this.#unfinished].flatMap(([peer, { gap }]) => (gap > gossipCount ? peer : []))
+    const peer = [...missed, ...ahead].find(each => !this.#running.has(each) && this.#rates.take(each))
+    if (peer !== undefined) await waitAtMost(patienceMs, this.#run(peer))
+    this.#isBusy = false
+    this.#plan(peer === undefined ? recheckMs : 0)
+  }
+
+  async #run(peer: string): Promise<void> {
+    const { limits, rosterSize, pull } = this.#init
+    const pauseMs = Math.min(limits.repairMaxMs, limits.repairMinMs + repairMsPerMember * rosterSize())
+    if (this.#missed.delete(peer)) this.#repairsFromMs = performance.now() + pauseMs
+    const before = this.#unfinished.get(peer)
+    this.#running.add(peer)
+    await Promise.allSettled([pull(peer)])
+    this.#running.delete(peer)
+    // An exchange without a page ends the sync. After a failure, the runner asks another neighbour.
+    if (this.#unfinished.get(peer) === before) this.#unfinished.delete(peer)
+  }
+}

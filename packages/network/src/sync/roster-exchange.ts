@@ -1,0 +1,133 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { Announcement } from '@instar/core'
+import { waitAtMost } from '@instar/rpc'
+import type { Liveness } from '../liveness/liveness.js'
+import type { Announcements } from '../overlay/announcements.js'
+import type { syncLimits } from '../overlay/limits.js'
+import { differencesFor, isFullPage, requestFor, requestReports, stampsOf } from './compare-rosters.js'
+import { bucketCountFor, Digests } from './digest.js'
+import type { FollowUps } from './follow-ups.js'
+import { PeerLied } from './frames.js'
+import type { Compare, Differences } from './messages.js'
+
+interface RosterExchangeInit {
+  readonly announcements: Announcements
+  readonly liveness: Pick<Liveness, 'dispute'>
+  readonly followUps: Pick<FollowUps, 'notePage' | 'countGossip'>
+  readonly limits: typeof syncLimits
+}
+
+type Ask = (request: Compare) => Promise<Differences>
+
+/** Verifying a page yields to the event loop this often. The time is short, because one call needs several turns of the loop. */
+const yieldEveryMs = 4
+/** Digests are cached only briefly, because a certificate can expire without a change to the roster. */
+const cachedMs = 10_000
+
+/** The part of sync exchanges that compares rosters, in both directions. One instance serves all neighbours. */
+export class RosterExchange {
+  readonly #init: RosterExchangeInit
+  #cached: { digests: Digests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined
+  #lastTurn: Promise<unknown> = Promise.resolve()
+  /** The failure reports that each neighbour has received. Instar 0.4.0 does not list them in its requests. */
+  readonly #sent = new Map<string, WeakSet<Announcement>>()
+
+  constructor(init: RosterExchangeInit) {
+    this.#init = init
+    init.announcements.onHeard((_statement, _from, { by }) => {
+      if (by !== 'nothing') init.followUps.countGossip(1)
+    })
+  }
+
+  /** Returns the digests of the current roster. */
+  digests(): Digests {
+    const { announcements } = this.#init
+    const [revision, own, nowMs] = [announcements.revision(), announcements.own(), performance.now()]
+    if (this.#cached?.revision !== revision || this.#cached.own !== own || nowMs >= this.#cached.untilMs)
+      this.#cached = { digests: new Digests(stampsOf(announcements)), revision, own, untilMs: nowMs + cachedMs }
+    return this.#cached.digests
+  }
+
+  /** Returns the response to a neighbour's request. A neighbour that has not joined gets a random sample (§14). */
+  respond(peer: string, request: Compare, hasJoined: boolean): Differences {
+    if (hasJoined && !this.#sent.has(peer)) this.#sent.set(peer, new WeakSet())
+    return differencesFor(this.#init.announcements, request, peer, hasJoined ? this.#sent.get(peer) : undefined)
+  }
+
+  /** Call it when a response may have been lost, or the neighbour has disconnected. */
+  forget(peer: string): void {
+    this.#sent.delete(peer)
+  }
+
+  /** Fetches one page of the announcements in which a neighbour's digest differs. */
+  async pullPage(peer: string, digest: readonly string[], ask: Ask): Promise<void> {
+    const { smallRosterMax, turnMs, turnWaitMs } = this.#init.limits
+    if (digest.length <= bucketCountFor(smallRosterMax)) return this.#compare(peer, digest, ask)
+    // Neighbours take turns, or they would all send the same announcements.
+    const [previous, turn] = [this.#lastTurn, Promise.withResolvers<undefined>()]
+    this.#lastTurn = turn.promise
+    await waitAtMost(turnWaitMs, previous)
+    // A slow neighbour continues beside the next one. The time for verifying its page does not count.
+    const timer = setTimeout(turn.resolve, turnMs, undefined)
+    try {
+      await this.#compare(peer, digest, request => ask(request).finally(() => clearTimeout(timer)))
+    } finally {
+      clearTimeout(timer)
+      turn.resolve(undefined)
+    }
+  }
+
+  /** Fetches only the failure reports that this peer lacks. */
+  async pullReports(peer: string, ask: Ask): Promise<void> {
+    const { announcements, silences } = await ask(requestReports(this.#init.announcements))
+    await this.hear(peer, announcements, silences)
+  }
+
+  /** Verifies and stores announcements from a neighbour. Returns the members whose announcements were new. @throws PeerLied */
+  async hear(peer: string, envelopes: readonly Uint8Array[], silences: readonly number[] = []): Promise<string[]> {
+    const { announcements, followUps } = this.#init
+    const renewed: string[] = []
+    let yieldedMs = performance.now()
+    for (const [i, envelope] of envelopes.entries()) {
+      if (performance.now() - yieldedMs >= yieldEveryMs) {
+        await nextTurn()
+        yieldedMs = performance.now()
+      }
+      const verdict = await announcements.hearFrom(peer, envelope, (silences[i] ?? 0) * 1000)
+      if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
+      if (verdict.verdict !== 'accept') continue
+      renewed.push(verdict.value.peer)
+      // The listener in the constructor has counted this announcement as gossip.
+      followUps.countGossip(-1)
+    }
+    return renewed
+  }
+
+  async #compare(peer: string, digest: readonly string[], ask: Ask): Promise<void> {
+    const { announcements, followUps } = this.#init
+    const comparison = requestFor(announcements, digest)
+    if (comparison === undefined) {
+      followUps.notePage(peer, { members: [], gap: 0 })
+      return
+    }
+    const { request, share } = comparison
+    const page = await ask(request)
+    const renewed = await this.hear(peer, page.announcements, page.silences)
+    const members = [...renewed, ...this.#dispute(page)]
+    const live = new Set(request.known.flatMap(([each, , , isLive]) => (isLive ? each : [])))
+    // The gossip of a roll-out is about live members, so it explains no page of unknown or silent ones.
+    const mayBeGossip = 2 * members.filter(each => live.has(each)).length >= members.length
+    const gap = mayBeGossip ? members.length / share : Infinity
+    followUps.notePage(peer, { members, gap: share < 1 || isFullPage(page) ? gap : 0 })
+  }
+
+  /** Returns the members that were silent, and now count as live. */
+  #dispute({ disputed }: Differences): string[] {
+    if (disputed.length === 0) return []
+    const { announcements, liveness } = this.#init
+    const liveThere = disputed.flatMap(([each, , , isLive]) => (isLive ? each : []))
+    const silentHere = liveThere.filter(each => !announcements.isLive(each) && announcements.isPassedOn(each))
+    liveness.dispute(liveThere)
+    return silentHere.filter(each => announcements.isLive(each))
+  }
+}
