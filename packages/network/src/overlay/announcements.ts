@@ -6,13 +6,10 @@ import {
   ignore,
   isAdmitted,
   isNewer,
-  isSameJson,
   isLive,
-  listTrouble,
   placeOf,
   silentForMs,
   messageOf,
-  setNewest,
   shortPeer,
   hasJoined,
   type Admission,
@@ -27,24 +24,18 @@ import { countsAt, unlessBackdated, Verification, type Announcer } from '../admi
 import type { Store, StoredAnnouncement } from '../store/store.js'
 import { WriteBehind } from '../store/write-behind.js'
 import {
-  canComplete,
-  completeClaim,
-  envelopeBytesMax,
   hasSameCredentials,
   parseClaim,
   readStoredAnnouncement,
-  shortenEnvelope,
   toSilentSinceMs,
   verifyClaim,
   type Claim
 } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
-import type { Received, Topic } from './gossip.js'
-import type { GossipPriority } from './gossip-link.js'
+import { AnnouncementTopic } from './announcement-topic.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { loadStoredRoster } from './stored-roster.js'
-import { announcementTopicName } from './topics.js'
 
 interface HeardAnnouncement {
   /** The decoded announcement. Its certificate may have been stripped to save memory. */
@@ -90,7 +81,6 @@ const alreadyKnown = ignore('Known', 'the same or a newer announcement of this p
 
 /** `rejudge` yields to the event loop after checking this many announcements. */
 const judgedAtOnce = 64
-const awaitedMax = 1000
 /**
  * The rate limit for announcements received from one peer. A correct peer sends at most 12 urgent and 6 other announcements a minute (§13).
  */
@@ -120,10 +110,8 @@ export class Announcements {
    */
   readonly #signed = new WeakMap<Announcement, Signed>()
   readonly #listeners = new Set<HeardListener>()
-  /** The peers whose gossip was not relayed, because their certificates were unknown or a queue was full. */
-  readonly #awaited = new Map<string, true>()
-  #onUnknownCertificate: ((peer: string, from: string) => void) | undefined
-  readonly #topic: Topic
+  #onMissedGossip: ((peer: string, from: string) => void) | undefined
+  readonly #topic: AnnouncementTopic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
   /** The peers whose newest announcement or silence is not stored yet. */
@@ -132,10 +120,14 @@ export class Announcements {
   constructor(init: AnnouncementsInit) {
     this.#init = init
     this.#now = init.now ?? Date.now
-    this.#topic = init.overlay.topic({
-      topic: announcementTopicName(init.network),
-      bytesMax: envelopeBytesMax,
-      receive: (data, from) => this.#receive(data, from)
+    this.#topic = new AnnouncementTopic({
+      ...init,
+      own: () => this.own(),
+      find: peer => this.heardOf(peer),
+      mayGossip: (about, from) => this.#mayGossip(about, from),
+      isLiveMember: peer => this.isLive(peer) && this.isPassedOn(peer),
+      validate: (claim, envelope, from) => this.#validate(claim, envelope, from),
+      onMissed: (about, from) => this.#onMissedGossip?.(about, from)
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
@@ -144,7 +136,7 @@ export class Announcements {
       livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && isLive(entry)).length,
       place: () => placeOf(init.overlay.peerId, init.engine.state.log.at(-1)?.chainId ?? ''),
       now: this.#now,
-      publish: envelope => this.#topic.publish(envelope, 'immediate')
+      publish: envelope => this.#topic.publish(envelope)
     })
   }
 
@@ -290,9 +282,9 @@ export class Announcements {
     this.#listeners.add(listener)
   }
 
-  /** Sets the listener for gossip about a peer whose certificate is unknown. It should sync with the neighbour `from`. */
-  onUnknownCertificate(listener: (peer: string, from: string) => void): void {
-    this.#onUnknownCertificate = listener
+  /** Sets the listener for gossip that has an unknown certificate, or has met a full queue. It should sync with the neighbour `from`. */
+  onMissedGossip(listener: (peer: string, from: string) => void): void {
+    this.#onMissedGossip = listener
   }
 
   /**
@@ -353,21 +345,15 @@ export class Announcements {
     if (claim.verdict !== 'accept') return claim
     const { statement } = claim.value
     const claimed = statement.verdict === 'accept' ? statement.value : undefined
-    const known = claimed && this.#roster.get(claimed.peer)?.announcement
+    const known = claimed && this.heardOf(claimed.peer)
     // Several neighbours may send the same announcements, and checking a signature is slow.
-    if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
+    if (claimed !== undefined && known !== undefined && !isNewer(claimed, known.statement)) return alreadyKnown
     const isOwn = claimed?.peer === overlay.peerId
     if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
-    const previous = claimed && this.#signedOf(claimed.peer)?.envelope
-    const priority = this.#choosePriority(claim.value)
     const verdict = this.#validate(claim.value, envelope, neighbour, silentMs)
-    if (verdict.verdict !== 'accept') return verdict
-    // A newcomer does not gossip the old reports of all members.
-    const isNewReport = priority === 'report' && previous !== undefined
-    if (this.#awaited.delete(verdict.value.peer) || verdict.value.peer === neighbour || isNewReport)
-      await this.#relay(shortenEnvelope(envelope, previous), priority)
+    if (verdict.verdict === 'accept') await this.#topic.maybeRelay(claim.value, known, neighbour)
     return verdict
   }
 
@@ -386,56 +372,12 @@ export class Announcements {
     return this.#listensTo(neighbour) && this.isAdmitted(neighbour)
   }
 
-  #receive(data: Uint8Array, from: string): Received | undefined {
-    const { network, overlay } = this.#init
-    // In a private network, a peer shows its certificate to all peers in its roster. So no stranger may get into the roster.
-    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return undefined
-    const parsed = parseClaim(data, network)
-    if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
-    const claim = parsed.value
-    if (!this.#mayGossip(claim.signer, from)) return undefined
-    const askForSync = (): undefined => {
-      setNewest(this.#awaited, claim.signer, true, awaitedMax)
-      this.#onUnknownCertificate?.(claim.signer, from)
-    }
-    if (!canComplete(claim, this.#envelopeOf(claim.signer))) return askForSync()
-    const validate = (): Verdict<Announcement> => {
-      const envelope = completeClaim(claim, this.#envelopeOf(claim.signer))
-      if (envelope !== undefined) return this.#validate(claim, envelope, from)
-      askForSync()
-      return ignore('UnknownCertificate', 'its certificate has just changed')
-    }
-    return { priority: this.#choosePriority(claim), validate, onOverflow: askForSync }
-  }
-
-  /** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
-  #choosePriority({ signer, statement }: Claim): GossipPriority {
-    const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
-    const before = this.#roster.get(signer)?.announcement
-    const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before)
-    return trouble.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
-  }
-
   #mayGossip(about: string, from: string): boolean {
     const { engine, overlay } = this.#init
     // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
     const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
     return about === overlay.peerId || (about === from && this.#listensTo(from))
-  }
-
-  #envelopeOf(peer: string): Uint8Array | undefined {
-    return peer === this.#init.overlay.peerId ? this.own() : this.#signedOf(peer)?.envelope
-  }
-
-  /**
-   * Gossips an announcement from a sync, because this peer does not relay the gossiped copy. That copy has either lacked its certificate,
-   * or it arrives later and counts as a duplicate.
-   */
-  async #relay(envelope: Uint8Array, priority: GossipPriority): Promise<void> {
-    await this.#topic.publish(envelope, priority).catch((thrown: unknown) => {
-      this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
-    })
   }
 
   get #roster() {

@@ -53,7 +53,7 @@ export class Sync {
     })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
     // Each neighbour gets its turn, so that one that withholds the certificate cannot hide the announcement. Strangers take no turns.
-    this.#init.announcements.onUnknownCertificate((_, from) => {
+    this.#init.announcements.onMissedGossip((_, from) => {
       if (this.#runner.isAdmitted(from)) this.#runner.noteMissedGossip(from)
       else this.#askAgain(from, `the certificate of ${from}`)
     })

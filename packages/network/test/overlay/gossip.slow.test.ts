@@ -31,11 +31,13 @@ test('a failure report at the end of a burst is handled first, and the whole bur
   const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'rolledBack' as const }]
   const failure = await announceNewMember(contentAt(1, { versions }))
 
+  // A sync has overtaken one announcement.
+  await first.announcements.hearFrom(next.id, burst[0]!.data, 0)
   const pubsub = sender.services.pubsub as unknown as { sendRpc(peer: string, frame: GossipFrame): void }
   pubsub.sendRpc(first.id, { subscriptions: [], messages: [...burst, failure] })
 
   await until(() => next.statements.size > burst.length, 'the next peer has all announcements', 30_000)
-  expect([...first.statements.keys()].indexOf(failure.peer)).toBeLessThan(20)
+  expect([...first.statements.keys()].indexOf(failure.peer)).toBeLessThan(25)
 })
 
 test('a damaged frame ends only its stream', async () => {

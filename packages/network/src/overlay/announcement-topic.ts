@@ -1,0 +1,138 @@
+import {
+  accept,
+  ignore,
+  isSameJson,
+  listTrouble,
+  messageOf,
+  setNewest,
+  type Announcement,
+  type Verdict
+} from '@instar/core'
+import type { Logger } from 'pino'
+import {
+  canComplete,
+  completeClaim,
+  envelopeBytesMax,
+  parseClaim,
+  shortenEnvelope,
+  type Claim
+} from './announcement-envelope.js'
+import type { GossipPriority } from './gossip-link.js'
+import type { Received, Topic } from './gossip.js'
+import type { Overlay } from './overlay.js'
+import { announcementTopicName } from './topics.js'
+
+/** The newest verified announcement of a peer. */
+interface Known {
+  readonly statement: Announcement
+  readonly envelope: Uint8Array
+}
+
+interface AnnouncementTopicInit {
+  readonly overlay: Pick<Overlay, 'topic' | 'privacy' | 'peerId'>
+  readonly network: string
+  readonly log: Logger
+  own(): Uint8Array | undefined
+  find(peer: string): Known | undefined
+  /** Whether the neighbour `from` may gossip the announcements of the peer `about`. */
+  mayGossip(about: string, from: string): boolean
+  isLiveMember(peer: string): boolean
+  /** Verifies an announcement, and puts it into the roster. */
+  validate(claim: Claim, envelope: Uint8Array, from: string): Verdict<unknown>
+  /** Runs if this peer could not take gossip, because its certificate is unknown or a queue is full. */
+  onMissed(about: string, from: string): void
+}
+
+const missedMax = 1000
+
+/** Joins the gossip topic of announcements. Completes short envelopes, and gives new failure reports priority (§13). */
+export class AnnouncementTopic {
+  readonly #init: AnnouncementTopicInit
+  readonly #topic: Topic
+  /** The peers whose gossip this peer has missed, and therefore not relayed. */
+  readonly #missed = new Map<string, true>()
+  /** The envelopes that only a sync has brought so far. */
+  readonly #unrelayed = new WeakSet<Uint8Array>()
+
+  constructor(init: AnnouncementTopicInit) {
+    this.#init = init
+    this.#topic = init.overlay.topic({
+      topic: announcementTopicName(init.network),
+      bytesMax: envelopeBytesMax,
+      receive: (data, from) => this.#receive(data, from)
+    })
+  }
+
+  /** Gossips an announcement of this peer. */
+  publish(envelope: Uint8Array): Promise<unknown> {
+    return this.#topic.publish(envelope, 'immediate')
+  }
+
+  subscribers(): readonly string[] {
+    return this.#topic.subscribers()
+  }
+
+  /** Gossips an announcement from a sync, if it is a new failure report or if no gossiped copy may follow. Never rejects. */
+  async maybeRelay(claim: Claim, before: Known | undefined, from: string): Promise<void> {
+    const priority = choosePriority(claim, before)
+    // A newcomer does not gossip the old reports of all members.
+    const isNewReport = priority === 'report' && before !== undefined
+    if (!this.#missed.delete(claim.signer) && claim.signer !== from && !isNewReport) {
+      this.#unrelayed.add(claim.bytes)
+      return
+    }
+    await this.#topic.publish(shortenEnvelope(claim.bytes, before?.envelope), priority).catch((thrown: unknown) => {
+      this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
+    })
+  }
+
+  #receive(data: Uint8Array, from: string): Received | undefined {
+    const { network, overlay } = this.#init
+    // In a private network, a peer shows its certificate to all peers in its roster. So no stranger may get into the roster.
+    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return undefined
+    const parsed = parseClaim(data, network)
+    if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
+    const claim = parsed.value
+    if (!this.#init.mayGossip(claim.signer, from)) return undefined
+    if (!canComplete(claim, this.#envelopeOf(claim.signer))) {
+      this.#noteMissed(claim, from)
+      return undefined
+    }
+    return {
+      priority: choosePriority(claim, this.#init.find(claim.signer)),
+      validate: () => this.#validate(claim, from),
+      onOverflow: () => this.#noteMissed(claim, from)
+    }
+  }
+
+  #validate(claim: Claim, from: string): Verdict<unknown> {
+    const envelope = completeClaim(claim, this.#envelopeOf(claim.signer))
+    if (envelope === undefined) {
+      this.#noteMissed(claim, from)
+      return ignore('UnknownCertificate', 'its certificate has just changed')
+    }
+    // A sync that overtakes the gossip must not end its spread.
+    const known = this.#init.find(claim.signer)
+    const isSynced =
+      known !== undefined && this.#unrelayed.has(known.envelope) && Buffer.compare(known.envelope, envelope) === 0
+    if (!isSynced || !this.#init.isLiveMember(claim.signer)) return this.#init.validate(claim, envelope, from)
+    this.#unrelayed.delete(known.envelope)
+    return accept(undefined)
+  }
+
+  #envelopeOf(peer: string): Uint8Array | undefined {
+    return peer === this.#init.overlay.peerId ? this.#init.own() : this.#init.find(peer)?.envelope
+  }
+
+  #noteMissed({ signer }: Claim, from: string): void {
+    setNewest(this.#missed, signer, true, missedMax)
+    this.#init.onMissed(signer, from)
+  }
+}
+
+/** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
+function choosePriority({ statement }: Claim, before: Known | undefined): GossipPriority {
+  const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
+  const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before.statement)
+  return trouble.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
+}
