@@ -1,7 +1,7 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../now.js'
 import { listTrouble, type Announcement } from '../announcement/announcement.js'
-import { isNewer, isReachable, silentFromMonoMs, type Admission, type RosterEntry } from './entry.js'
+import { isLive, isNewer, isReachable, silentFromMonoMs, type Admission, type RosterEntry } from './entry.js'
 import { isSameViewpoint, silenceLimitsMs, Tallies, type Viewpoint } from './tally.js'
 import { SortedList } from './sorted-list.js'
 
@@ -22,6 +22,7 @@ const noTrouble: RosterEntry['troubleMonoMs'] = new Map()
 /** The newest announcement of every other peer. Only `step` may change the entries. */
 export class Roster {
   readonly #entries = new Map<string, RosterEntry>()
+  /** Only the silent peers. */
   readonly #bySilence = new SortedList(orderedBy(silentFromMonoMs))
   readonly #strangers = new SortedList(orderedBy(entry => entry.heardMonoMs))
   readonly #shared = new SharedParts()
@@ -63,7 +64,7 @@ export class Roster {
 
   /** Returns all entries. The peer that has been silent for longest comes last. */
   liveFirst(): RosterEntry[] {
-    return this.#bySilence.toArray().reverse()
+    return [...this.values()].filter(isLive).concat(this.#bySilence.toArray().reverse())
   }
 
   /**
@@ -124,12 +125,12 @@ export class Roster {
   /** Replaces the entry of a peer without any check. Undefined deletes the entry. */
   set(peer: string, entry: RosterEntry | undefined): void {
     const before = this.get(peer)
-    if (before !== undefined) this.#bySilence.delete(before)
+    if (before !== undefined && !isLive(before)) this.#bySilence.delete(before)
     if (before?.admission.by === 'nothing') this.#strangers.delete(before)
     if (entry === undefined) this.#entries.delete(peer)
     else {
       this.#entries.set(peer, entry)
-      this.#bySilence.add(entry)
+      if (!isLive(entry)) this.#bySilence.add(entry)
       if (entry.admission.by === 'nothing') this.#strangers.add(entry)
       this.#narrowSteady(entry)
     }
@@ -154,9 +155,10 @@ export class Roster {
     const then = this.#now
     if (then.monoMs === now.monoMs && then.wallMs === now.wallMs) return this.#tallies
     this.#now = now
-    const changed = this.#certificatesChangedSince(then).concat(
-      ...silenceLimitsMs(viewpoint).map(limitMs => this.#silenceChangedSince(then, limitMs))
-    )
+    let changed = this.#certificatesChangedSince(then)
+    if (this.#bySilence.length > 0)
+      for (const limitMs of silenceLimitsMs(viewpoint))
+        changed = changed.concat(this.#silenceChangedSince(then, limitMs))
     if (changed.length > 0) for (const entry of new Set(changed)) this.#tallies.update(entry, then, entry, now)
     return this.#tallies
   }

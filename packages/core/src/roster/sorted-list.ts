@@ -52,13 +52,18 @@ export class SortedList<T> implements Sequence<T> {
   }
 
   has(item: T): boolean {
-    return this.atPlaceOf(item) === item
+    const { chunk, index } = this.#find(each => this.#isBefore(each, item))
+    return chunk[index] === item
   }
 
-  /** Returns the first item that does not come before the given one. */
-  atPlaceOf(item: T): T | undefined {
+  /** Replaces the item that compares equal to the given item, and returns the old one. The list must contain such an item. */
+  replace(item: T): T {
     const { chunk, index } = this.#find(each => this.#isBefore(each, item))
-    return chunk[index]
+    const found = chunk[index]
+    invariant(found !== undefined && !this.#isBefore(item, found), 'the item to replace is not in the sorted list')
+    chunk[index] = item
+    this.#revision++
+    return found
   }
 
   add(item: T): void {

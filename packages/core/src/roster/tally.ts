@@ -92,7 +92,7 @@ export function classKey({ since, className }: Lineage): string {
 }
 
 export function isSameViewpoint(a: Viewpoint, b: Viewpoint): boolean {
-  return a.config === b.config && a.log === b.log && a.lineage === b.lineage && a.forks.join() === b.forks.join()
+  return a.config === b.config && a.log === b.log && a.lineage === b.lineage && isSameJson(a.forks, b.forks)
 }
 
 /**
@@ -144,7 +144,7 @@ export interface Listing<Item> {
    */
   itemOf(peer: CountedPeer): Item | undefined
   readonly isBefore: (a: Item, b: Item) => boolean
-  /** Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement of that peer. */
+  /** Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement, and must keep its position. */
   readonly isVolatile?: boolean
 }
 
@@ -165,17 +165,17 @@ class Tally<Item> {
   update(before: CountedPeer | undefined, after: CountedPeer | undefined): boolean {
     const from = this.#keyOf(before)
     const to = this.#keyOf(after)
-    if (from === to && (this.question.listing.isVolatile !== true || this.#isListed(to, after))) return false
+    if (from === to) return to !== undefined && after !== undefined && this.#refresh(to, after)
     const isDeleted = before !== undefined && from !== undefined && this.#change('delete', from, before)
     const isAdded = after !== undefined && to !== undefined && this.#change('add', to, after)
     return isDeleted || isAdded
   }
 
-  /** Whether the list already has the current item of this peer. */
-  #isListed(key: string | undefined, peer: CountedPeer | undefined): boolean {
-    if (key === undefined || peer === undefined) return false
-    const item = this.question.listing.itemOf(peer)
-    return item !== undefined && isSameJson(this.lists.get(key)?.atPlaceOf(item), item)
+  /** Rebuilds the volatile item of a peer that stays in its list. Returns whether the item has changed. */
+  #refresh(key: string, peer: CountedPeer): boolean {
+    const { listing } = this.question
+    const item = listing.isVolatile === true ? listing.itemOf(peer) : undefined
+    return item !== undefined && !isSameJson(this.lists.get(key)?.replace(item), item)
   }
 
   #keyOf(peer: CountedPeer | undefined): string | undefined {
