@@ -120,11 +120,25 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
   const deserted = stagesOf(order).filter(
     stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
   )
-  const rankOf = ({ status, place }: Peer): number => (status === 'late' ? 2 + place : place)
-  const line = peers
-    .filter(each => each.status !== 'gone' || deserted.some(stage => isInStage(stage, each)))
-    .sort((a, b) => rankOf(a) - rankOf(b) || (a.peer < b.peer ? -1 : Number(a.peer > b.peer)))
-  return divide(order, line)
+  const present = peers.filter(each => each.status !== 'gone' || deserted.some(stage => isInStage(stage, each)))
+  return divide(order, sortByRank(present))
+}
+
+/** A rank has two bits before the point. So a sort key with 24 more bits and an index below `indexLimit` is a safe integer. */
+const [rankSteps, indexLimit] = [2 ** 24, 2 ** 26]
+
+/** Sorts by place, with late peers last. A native sort of numbers does nearly all the work, so the exact sort needs about one pass. */
+function sortByRank<Peer extends WavePeer>(peers: readonly Peer[]): Peer[] {
+  const keys = new Float64Array(peers.length)
+  peers.forEach((peer, index) => (keys[index] = Math.floor(Math.min(toRank(peer), 3) * rankSteps) * indexLimit + index))
+  keys.sort()
+  return peers
+    .map((_, index) => peers[(keys[index] as number) & (indexLimit - 1)] as Peer)
+    .sort((a, b) => Math.sign(toRank(a) - toRank(b)) || (a.peer < b.peer ? -1 : Number(a.peer > b.peer)))
+}
+
+function toRank({ status, place }: WavePeer): number {
+  return status === 'late' ? 2 + place : place
 }
 
 /**
@@ -139,26 +153,45 @@ export function waitForWave(
   self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
   others: readonly WavePeer[]
 ): WaveWait | undefined {
-  const own: WavePeer = { ...self, status: 'waiting' }
-  const waves = sortIntoWaves(order, [own, ...others])
-  const ownIndex = waves.findIndex(wave => wave.includes(own))
-  const line = waves.flat()
+  const own = toWavePeer(self, 'waiting')
+  const waves = sortIntoWaves(order, [own].concat(others))
+  const line: WavePeer[] = []
+  for (const wave of waves) for (const each of wave) line.push(each)
   const ahead = line.slice(0, line.indexOf(own))
+  const inEarlierWaves = ahead.slice(0, ahead.length - (waves.find(wave => wave.includes(own))?.indexOf(own) ?? 0))
   // A failure and a pause must come from different peers, so that one liar cannot announce both.
-  const blamed = new Set(others.map(({ peer, pausedBy }) => (pausedBy === peer ? undefined : pausedBy)))
-  const isBlamed = (each: WavePeer): boolean => isInTrouble(each) && blamed.has(each.peer)
-  const failed = line.filter(each => (isInTrouble(each) && each.status !== 'unfit') || isBlamed(each))
+  const blamed = new Set<string>()
+  for (const { peer, pausedBy } of others) if (pausedBy !== undefined && pausedBy !== peer) blamed.add(pausedBy)
+  const isBlamed = (each: WavePeer): boolean => blamed.has(each.peer)
+  const failed = line.filter(each => isInTrouble(each) && (each.status !== 'unfit' || isBlamed(each)))
   const busy = busyAmong(line)
-  // Peers that have begun fill the waves from the front, wherever they stand. Their claims can only add a reason to wait.
-  const filled = new Set([...line.filter(hasPassed), ...failed, ...busy, ...ahead])
   const waits = [
-    self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind([...filled], waves),
+    self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind(fillWaves(line, ahead, failed, busy), waves),
     waitBehind(ahead, waves),
-    pauseFor(waves.slice(0, ownIndex).flat().filter(isInconclusive)),
+    pauseFor(inEarlierWaves.filter(isInconclusive)),
     ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined
   return waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowed(wait, other, busy))
+}
+
+/** Copies what the order reads of a peer. All copies have the same shape, which makes a decision several times faster. */
+export function toWavePeer(
+  { peer, place, labels, groups, pausedBy }: Omit<WavePeer, 'status'>,
+  status: WaveStatus
+): WavePeer {
+  return { peer, place, labels, groups, pausedBy, status }
+}
+
+type Line = readonly WavePeer[]
+
+/** Peers that have begun fill the waves from the front, wherever they stand. Their claims can only add a reason to wait. */
+function fillWaves(line: Line, ahead: Line, failed: Line, busy: Line): Line {
+  const begun = new Set(failed.concat(busy))
+  return line.filter(hasPassed).concat(
+    [...begun],
+    ahead.filter(each => each.status === 'waiting' || !(hasPassed(each) || begun.has(each)))
+  )
 }
 
 /** Whether a peer matches a stage. */
@@ -217,8 +250,7 @@ function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): W
   let current: { readonly index: number; readonly end: number } | undefined
   for (const [index, { length }] of waves.entries()) {
     if (end + length > ahead.length) break
-    passed += ahead.slice(end, end + length).filter(hasPassed).length
-    end += length
+    for (const last = end + length; end < last; end++) if (ahead[end]?.status === 'passed') passed++
     current = passed >= passedShare * end ? undefined : (current ?? { index, end })
   }
   if (current === undefined) return undefined
@@ -272,6 +304,7 @@ function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
 
 /** An awaited peer is passed over after some time. So leave out the peers that the other wait still holds back. */
 function narrowed(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
+  if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait
   const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])
   const waitsFor = wait.waitsFor.filter(peer => free.has(peer))
   return waitsFor.length === 0 ? wait : { ...wait, waitsFor }

@@ -1,5 +1,5 @@
 import type { PeerFacts, Stage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
-import { patienceMs, waitForWave } from '@instar/core/for-schedules'
+import { patienceMs, toWavePeer, waitForWave } from '@instar/core/for-schedules'
 import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../standing.js'
@@ -46,24 +46,18 @@ function enclosingOrder({ stages }: ScheduleFacts): WaveOrder {
 
 /** Returns the other peers of the class. A function gets most of them only as counts, so they share the sample ids of their row. */
 function othersOf({ self, inputs }: ScheduleFacts, isPatient: boolean): readonly WavePeer[] {
-  const toWavePeer = (facts: Described): WavePeer => {
-    const { peer, place, labels, groups, pausedBy } = facts
-    return { peer, place, labels, groups, pausedBy, status: statusOf(facts, isPatient) }
+  const others = inputs.members.map(each => toWavePeer(each, statusOf(each, isPatient)))
+  for (const row of inputs.counts) {
+    const { place, labels, groups, count, named } = row
+    const [first] = named
+    if (row.class !== self.class || first === undefined) continue
+    const status = statusOf(row, isPatient)
+    for (let i = 0; i < count; i++) others.push(toWavePeer({ peer: named[i] ?? first, place, labels, groups }, status))
   }
-  const counted = inputs.counts
-    .filter(row => row.class === self.class)
-    .flatMap(row => {
-      const samples = row.named.map(peer => ({ ...row, peer, overstays: false }))
-      return samples.concat(
-        samples.slice(0, 1).flatMap(first => Array<typeof first>(row.count - samples.length).fill(first))
-      )
-    })
-  return [...inputs.members, ...counted].map(toWavePeer)
+  return others
 }
 
-type Described = Omit<PeerFacts, 'load'>
-
-function statusOf(peer: Described, isPatient: boolean): WaveStatus {
+function statusOf(peer: Partial<PeerFacts>, isPatient: boolean): WaveStatus {
   const standing = standingOf(peer)
   if (standing === 'failed') return peer.isBlocked || peer.phase === 'introduceFailed' ? 'unfit' : 'failed'
   if (peer.hasFailed) return 'failing'

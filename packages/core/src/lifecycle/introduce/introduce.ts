@@ -30,10 +30,11 @@ import {
   introductionOrderOf,
   isIntroducedInWaves,
   patienceMs,
+  toWavePeer,
   waitForWave,
   type WaveStatus
 } from '../../gates/waves.js'
-import { isReachable, serves } from '../../roster/entry.js'
+import { isReachable, phaseAt, serves } from '../../roster/entry.js'
 import type { PeerFacts, WaveWait } from '../../state/schedule-inputs.js'
 import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
 import { noteWaits, schedulePeers, waitedMs } from '../schedule/schedule-peers.js'
@@ -342,7 +343,14 @@ function decide(
   const { version } = progress
   const own = selfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
   const { self, members } = schedulePeers(state, progress, { self: own, isWholeClass: true }, now)
-  const serving = peersWhere(state, now, 'serving', version, peer => serves(peer.announcement, version))
+  const unproven = peersWhere(
+    state,
+    now,
+    'introduced without serving',
+    version,
+    ({ announcement }) =>
+      !serves(announcement, version) && comparePhases(phaseAt(announcement, version) ?? 'known', 'introduced') >= 0
+  )
   const pauses = hasWaves(schedule.strategy)
 
   function statusOf({ peer, phase = 'known', reachable, isBlocked }: PeerFacts): WaveStatus {
@@ -350,7 +358,7 @@ function decide(
     if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
     if (isStopped(phase) || phase === 'diverged') return 'gone'
     // A peer that has skipped its probation does not serve the version, and proves nothing.
-    if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && serving.has(peer))) return 'passed'
+    if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && !unproven.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
     const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
     if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
@@ -368,6 +376,6 @@ function decide(
   return waitForWave(
     order,
     self,
-    members.map(each => ({ ...each, status: statusOf(each) }))
+    members.map(each => toWavePeer(each, statusOf(each)))
   )
 }
