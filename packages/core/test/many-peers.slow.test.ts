@@ -10,7 +10,7 @@ import { Simulation } from './simulation.js'
 const known = 1000
 
 /** Creates a peer that waits to upgrade to version 2, because the other peers are still fetching that version. */
-function amongMany() {
+function amongMany(count = known) {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
@@ -20,7 +20,7 @@ function amongMany() {
   let seq = 0
   const announce = (member: number, phase: Phase): void =>
     hear(peer, { ...claim(peer, `member ${member}`, 2, phase, ++seq), served: [1, 1] }, certificate)
-  for (let i = 0; i < known; i++) announce(i, 'fetching')
+  for (let i = 0; i < count; i++) announce(i, 'fetching')
   peer.input({ fact: 'operator', word: 'resume' })
   const pass = (ms: number): void => {
     let isOver = false
@@ -119,4 +119,28 @@ it('accepts announcements from a peer that the operator has listed, even if unkn
   hear(peer, stranger, certificate)
   hear(peer, { ...stranger, peer: named.id }, certificate)
   expect([...roster.values()].map(each => each.announcement.peer)).toEqual([named.id])
+})
+
+it('collects announcements in a large network for a quarter of a second, but reads a failure at once', () => {
+  const { peer, announce, pass } = amongMany(1100)
+  const reason = () => wholeWords(peer.state.versions.get(2)?.reason)
+  for (let i = 0; i < 5; i++) {
+    expect(reason()).toContain('1100 peers do not serve')
+    announce(i, 'waiting')
+    pass(51)
+  }
+  expect(reason()).toContain('1095 peers do not serve')
+  for (let i = 0; i < 56; i++) announce(i, 'failed')
+  expect(reason()).toContain('failed at 56 of 56')
+})
+
+it('evaluates the schedule within a second of a failure among 30,000 peers', () => {
+  const { peer, announce, pass } = amongMany(10)
+  vi.spyOn(peer.state.roster, 'size', 'get').mockReturnValue(30_000)
+  announce(0, 'waiting')
+  pass(300)
+  const act = vi.spyOn(peer, 'act')
+  announce(1, 'failed')
+  pass(1000)
+  expect(act.mock.calls.filter(([{ effect }]) => effect === 'evaluateSchedule')).toHaveLength(1)
 })

@@ -1,3 +1,4 @@
+import { listTrouble } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import { talliesOf } from '../gates/count.js'
 import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.js'
@@ -70,8 +71,11 @@ export function step(state: PeerState, input: Input): Step {
   const isNews =
     !isAboutPeers || isAboutGroup(state, input) || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
   let isSettled = true
-  if (!isNews && input.now.monoMs < state.idleUntilMonoMs) wakeAtMono(turn, state.idleUntilMonoMs)
-  else if (isDeciding(state)) {
+  if (mayCollect(state, input) || (!isNews && input.now.monoMs < state.idleUntilMonoMs)) {
+    wakeAtMono(turn, state.idleUntilMonoMs)
+    if (isNews) wakeAtMono(turn, input.now.monoMs + collectMs)
+    state.idleUntilMonoMs = turn.wakeMonoMs
+  } else if (isDeciding(state)) {
     tallies.watchReads(input.now)
     isSettled = runRules(turn, rulesOf)
     state.idleUntilMonoMs = turn.wakeMonoMs
@@ -83,6 +87,17 @@ export function step(state: PeerState, input: Input): Step {
     ? [{ effect: 'wake', afterMs: Math.max(0, Math.ceil(turn.wakeMonoMs - input.now.monoMs)) }]
     : []
   return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
+}
+
+/** A peer that knows more peers than this collects announcements for `collectMs`, and then runs its rules once. */
+const collectAbovePeers = 1000
+const collectMs = 250
+
+/** Whether the rules can wait for the next `wake`. Failures, inconclusive results and the slots of this peer's groups never wait. */
+function mayCollect(state: PeerState, fact: Fact): boolean {
+  if (fact.fact !== 'announcement' || !isDeciding(state) || state.roster.size <= collectAbovePeers) return false
+  const { announcement } = fact
+  return listTrouble(announcement).length === 0 && (announcement.slot === undefined || !isAboutGroup(state, fact))
 }
 
 /** Whether news about other peers can change the slots of this peer's groups. */

@@ -28,7 +28,7 @@ export interface EngineInit {
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after each input to the core, except for an announcement that only repeats the previous one of its peer. */
+  /** Runs after each input to the core. Announcements without an effect share one call, in the next turn of the event loop. */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -54,6 +54,7 @@ export class Engine {
   #stopped = false
   #failing = nextFailure()
   #wake: NodeJS.Timeout | undefined
+  #change: NodeJS.Immediate | undefined
   #last: Promise<void> = Promise.resolve()
 
   /** `input` throws InvariantViolation if an event contradicts the core's state. The process must restart after this error. */
@@ -115,14 +116,20 @@ export class Engine {
   async stop(): Promise<void> {
     this.#stopped = true
     clearTimeout(this.#wake)
+    clearImmediate(this.#change)
     await this.#last
   }
 
   #handle(fact: Fact): void {
     if (this.#stopped) return
-    const result = step(this.#state, { ...fact, now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() } })
+    const { idleUntilMonoMs } = this.#state
+    const result = step(this.#state, { now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }, ...fact })
     this.#state = result.state
     this.#routes = undefined
+    // Most announcements only repeat the request for the wake-up that is already set.
+    const isSameWake = this.#state.idleUntilMonoMs === idleUntilMonoMs
+    if (fact.fact === 'announcement' && isSameWake && result.effects.every(({ effect }) => effect === 'wake'))
+      return this.#reportChangeSoon()
     if (!result.isSettled)
       this.#init.log.warn('the versions changed too often for one step; the peer goes on in a moment')
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
@@ -136,6 +143,13 @@ export class Engine {
     })
     this.#init.onChange()
     this.#init.faults?.stepped(version => this.#state.versions.get(version)?.phase)
+  }
+
+  #reportChangeSoon(): void {
+    this.#change ??= setImmediate(() => {
+      this.#change = undefined
+      this.#init.onChange()
+    })
   }
 
   #start(effect: Effect): void {

@@ -49,11 +49,11 @@ export function waitedForBySchedule(
 }
 
 /**
- * Returns the pause between two decisions that read every peer: one second with 10,000 known peers. The pause is safe, because an outdated
- * decision starts nothing.
+ * Returns the pause between two decisions that read every peer: one second from 10,000 known peers on. An outdated decision
+ * starts nothing, so the pause only delays the announcement that a failure has paused this peer.
  */
 export function restMsOf({ roster }: Readonly<PeerState>): number {
-  return Math.floor(roster.size / 100) * 10
+  return Math.min(Math.floor(roster.size / 100) * 10, 1000)
 }
 
 /** Returns what a schedule may read about this peer. */
