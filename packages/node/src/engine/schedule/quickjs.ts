@@ -13,6 +13,8 @@ export interface Run {
   readonly nowMs: number
   /** `ScheduleInputs` as JSON. If omitted, the module is loaded without calling its function, and the answer is empty. */
   readonly inputs?: string
+  /** Multiplies the limits of the run. */
+  readonly scale: number
 }
 
 /** The unchecked answer of the function as JSON, or why there is no answer. */
@@ -38,11 +40,12 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
   const wasm = await WebAssembly.compile(readFileSync(new URL(import.meta.resolve('quickjs-wasi/quickjs.wasm'))))
   const snapshot = await loadLibrary(wasm)
 
-  return async ({ code, nowMs, inputs }) => {
+  return async ({ code, nowMs, inputs, scale }) => {
     let steps = 0
     const vm = await QuickJS.restore(snapshot, {
       ...optionsAt(wasm, nowMs),
-      interruptHandler: () => (steps += stepsPerInterrupt) > stepsMax,
+      memoryLimit: scale * memoryMiB * 1024 * 1024,
+      interruptHandler: () => (steps += stepsPerInterrupt) > scale * stepsMax,
       // Refuse to load modules, so that the author's code cannot read files. The scheduler library is already in the snapshot.
       moduleLoader: { load: refuse }
     })
@@ -55,7 +58,9 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
       const answer = vm.callFunction(vm.global.getProp('decide'), vm.undefined, schedule, vm.newString(inputs))
       return { answer: answer.toString().slice(0, charactersMax) }
     } catch (thrown) {
-      return { failure: steps > stepsMax ? `it did not end within ${stepsMax} steps` : failureOf(thrown) }
+      return {
+        failure: steps > scale * stepsMax ? `it did not end within ${scale * stepsMax} steps` : failureOf(thrown, scale)
+      }
     } finally {
       // Disposing of the VM also frees all handles to its values.
       vm.dispose()
@@ -134,11 +139,11 @@ function localTimeJson(zone: string, nowMs: number): string {
   }
 }
 
-function failureOf(thrown: unknown): string {
+function failureOf(thrown: unknown, scale = 1): string {
   if (thrown instanceof JSException && (thrown.handle.isNull || thrown.handle.isUndefined))
     return `it threw ${thrown.handle.toString()}`
   const { name, message, stack = '' } = thrown instanceof Error ? thrown : new Error(String(thrown))
-  if (message === 'out of memory') return `it needs more than ${memoryMiB} MiB of memory`
+  if (message === 'out of memory') return `it needs more than ${scale * memoryMiB} MiB of memory`
   const line = new RegExp(`[( ]${authorModule}:(\\d{1,7}):`).exec(stack)?.[1]
   return `${name}: ${message}`.slice(0, 200) + (line === undefined ? '' : ` (line ${line})`)
 }

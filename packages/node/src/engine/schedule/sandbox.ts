@@ -1,13 +1,15 @@
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import { parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
+import { admittedMax, parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
 import pLimit from 'p-limit'
 import type { Run, RunResult } from './quickjs.js'
 
 /** How long an idle thread is kept. This exceeds the longest retry delay, so retries of a failing function reuse the thread. */
 const idleMs = 10 * 60_000
 const startTimeoutMs = 60_000
+/** A function gets its limits of memory, steps and time once for each so many peers, because its inputs grow with the network. */
+const peersPerScale = 5000
 
 /**
  * Runs authors' scheduling functions in another thread, one at a time (R15). `code` is a module that `buildScheduleBundle` has built. The
@@ -29,7 +31,9 @@ export class ScheduleSandbox {
 
   /** Returns the decision of a function. Rejects with the cause if the function throws, exceeds a limit or returns no decision. */
   async decide(code: string, inputs: ScheduleInputs): Promise<ScheduleDecision> {
-    const answer = await this.#run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs) })
+    const peersCount = inputs.counts.reduce((sum, { count }) => sum + count, inputs.members.length)
+    const scale = Math.max(1, Math.ceil(Math.min(peersCount, admittedMax) / peersPerScale))
+    const answer = await this.#run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs), scale })
     const parsed = parseScheduleDecision(Buffer.from(answer))
     if (parsed.verdict !== 'accept') throw new Error(`its answer is not valid: ${toOneLine(parsed.detail)}`)
     return parsed.value
@@ -37,7 +41,7 @@ export class ScheduleSandbox {
 
   /** Loads a module without calling its function. Rejects with the cause if that fails. */
   async load(code: string, nowMs: number): Promise<void> {
-    await this.#run({ code, nowMs })
+    await this.#run({ code, nowMs, scale: 1 })
   }
 
   #endWorker(): void {
@@ -53,7 +57,7 @@ export class ScheduleSandbox {
         await nextMessage(this.#worker, startTimeoutMs, 'the sandbox did not start')
       }
       this.#worker.postMessage(request)
-      return (await nextMessage(this.#worker, this.#timeoutMs, 'it did not end')) as RunResult
+      return (await nextMessage(this.#worker, request.scale * this.#timeoutMs, 'it did not end')) as RunResult
     } catch (thrown) {
       this.#endWorker()
       throw thrown

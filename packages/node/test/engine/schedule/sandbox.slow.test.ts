@@ -27,6 +27,21 @@ describe('the sandbox', () => {
     ])
   })
 
+  it('has room for 30,000 peers with a label of their own', async () => {
+    const counts = Array.from({ length: 30_000 }, (_, i) => ({
+      class: 'Set',
+      groups: [],
+      labels: { region: `r${i % 5}`, host: `h${i}` },
+      running: 1,
+      reachable: true,
+      place: 1,
+      count: 1,
+      named: [String(i).padStart(52, 'a')]
+    }))
+    const code = moduleOf("return wait(`${facts.peers.count('behind', { region: 'r1' })} behind`)")
+    expect(await sandbox.decide(code, { ...inputs, counts })).toMatchObject({ reason: '6000 behind' })
+  })
+
   it('keeps nothing from one evaluation to the next', async () => {
     const body = 'go.runs = (go.runs ?? 0) + 1; return wait(`run ${go.runs}`)'
     expect([await decide(body), await decide(body)]).toMatchObject([{ reason: 'run 1' }, { reason: 'run 1' }])
