@@ -261,7 +261,7 @@ export { slotViewOf } from './hosting/standing.js'
 export { limitedGroups, type Group } from './roster/slots.js'
 export { alarmingFailures, healthGate, pausingPeers } from './gates/health-gate.js'
 export { gates, namePeers, type GateState } from './state/gate.js'
-export { nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
+export { isInWindow, nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { isDownWithOld } from './hosting/supervise.js'
 export { deadlineOf, overdueVersions } from './gates/overdue.js'
@@ -362,8 +362,13 @@ export type { Now } from './now.js'
 export {
   hasWaves,
   introductionMs,
+  isInStage,
   isIntroducedInWaves,
+  isLimitedBy,
+  limitsOf,
+  passedShare,
   sortIntoWaves,
+  toWavePeer,
   upgradeOrderOf,
   waveOverheadMs,
   type WaveOrder,

@@ -212,6 +212,9 @@ interface Known extends Omit<PeerProgress, 'versions'> {
   readonly versions: ReadonlyArray<PeerProgress['versions'][number] & { held?: boolean }>
 }
 
+/** How long the plan of a large network may run scheduling functions. */
+const functionsMsMax = 15_000
+
 async function planRollOut(members: readonly Known[], log: VersionLog, init: PlanInit): Promise<RollOutPlan> {
   const { admissionOf } = await import('@instar/signer')
   const version = log.length
@@ -240,6 +243,7 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
     createdMs: Date.parse(descriptor.createdAt),
     peers,
     groups,
+    signal: AbortSignal.timeout(functionsMsMax),
     decide: (code, inputs) => sandbox.decide(new TextDecoder().decode(init.codeOf(code)), inputs)
   })
 }

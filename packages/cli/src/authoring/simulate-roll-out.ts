@@ -1,49 +1,35 @@
 // The plan of a release runs the real schedule for each peer, on a simulated clock. In each round, all waiting peers see the same state of
 // the others. The peers that may upgrade form a wave. Then the clock jumps to the next moment at which a decision can change.
+// For a large network, large-roll-out.ts takes the place of these rounds.
 //
 // The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent and blocked peers stay so. It does
 // not apply the deadline, so that it can say what the deadline would cut short.
 
 import {
-  caughtUpMsOf,
   durationWords,
   functionsOf,
   introductionMs,
-  leftOutWords,
   namePeers,
   nextOpeningMs,
   partsOf,
-  plural,
   hasWaves,
   stepOf,
-  waveOverheadMs,
-  type ClassUpgrade,
-  type CodeRef,
-  type Group,
-  type PeerFacts,
-  type ScheduleDecision,
-  type ScheduleInputs,
-  wholeWords
+  toWavePeer,
+  type PeerFacts
 } from '@instar/core'
-import { evaluateSchedule } from '@instar/node/schedule'
-import { wait } from '@instar/scheduler'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
-
-type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probationMs' | 'program'>
-
-/** A release, and the network as it is announced now. */
-export interface RollOutInit {
-  readonly version: number
-  readonly nowMs: number
-  /** When the release was built. Its deadline is a duration from that time. */
-  readonly createdMs: number
-  /** All members. A member has no `upgrade` if the release does not change its class. */
-  readonly peers: ReadonlyArray<{ readonly facts: PeerFacts; readonly upgrade: Upgrade | undefined }>
-  readonly groups: readonly Group[]
-  /** Runs an author's scheduling function. */
-  readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
-}
+import { GroupLimits } from './group-limits.js'
+import { LargeRollOut } from './large-roll-out.js'
+import {
+  askSchedule,
+  hourMs,
+  idleMsMax,
+  takesPart,
+  type NetworkView,
+  type PlannedPeer,
+  type RollOutInit
+} from './planned-peer.js'
 
 /** The expected roll-out. Its times count from the publication, without downloads and transforms. */
 export interface RollOutPlan {
@@ -57,39 +43,26 @@ export interface RollOutPlan {
   readonly durationMs?: number
   /** The peers whose operators must approve. */
   readonly approvals: readonly string[]
+  /** Set if a scheduling function has run only for samples of the peers. */
+  readonly isSampled?: true
   readonly warnings: readonly string[]
 }
 
-type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
-
-/** A reachable peer that has to upgrade. Its times are on the simulated wall clock, and Infinity until its wave begins. */
-interface PlannedPeer {
-  readonly peer: string
-  readonly upgrade: Upgrade
-  readonly readyMs: number
-  startMs: number
-  endMs: number
-  approved: boolean
-  /** Why the peer has waited last. */
-  wait?: Wait
-  isLimited: boolean
-}
-
-const [minuteMs, hourMs] = [60_000, 3_600_000]
-/** A wait that names no end counts as endless after this time, in which every weekly window has opened. */
-const idleMsMax = 8 * 24 * hourMs
+const minuteMs = 60_000
+/** Up to this many members, each round runs the schedule of each waiting peer. That takes quadratic time. */
+const exactPeersMax = 100
 /** Ends a simulation after a few seconds. A decision costs one unit for each peer, and `sandboxWork` more for each function. */
 const workMax = 5_000_000
 const sandboxWork = 2000
 const waveRowsMax = 12
 
 /** Predicts the waves of a release. A scheduling function that fails makes its peer wait, as it does in a real roll-out. */
-export function simulateRollOut(init: RollOutInit): Promise<RollOutPlan> {
-  return new Simulation(init).run()
+export function simulateRollOut(init: RollOutInit, isLarge = init.peers.length > exactPeersMax): Promise<RollOutPlan> {
+  return new Simulation(init).run(isLarge)
 }
 
 /** Returns the waves as a table, followed by the duration and the warnings. */
-export function rollOutText({ waves, durationMs, approvals, warnings }: RollOutPlan, output: Output): Lines {
+export function rollOutText({ waves, durationMs, approvals, isSampled, warnings }: RollOutPlan, output: Output): Lines {
   const rows = waves
     .slice(0, waveRowsMax)
     .map(({ afterMs, peers, waits }, index) => [
@@ -105,6 +78,9 @@ export function rollOutText({ waves, durationMs, approvals, warnings }: RollOutP
       ? []
       : `The roll-out takes about ${durationWords(durationMs)}, plus downloads and transforms.`,
     approvals.length === 0 ? [] : `The roll-out waits for an approval at ${namePeers(approvals)}.`,
+    isSampled
+      ? 'This plan is an estimate: the scheduling function ran for samples of similar peers, and not for each peer.'
+      : [],
     warnings.map(each => output.style('yellow', `Warning: ${each}`))
   ]
 }
@@ -124,28 +100,35 @@ class Simulation {
     const lastToFirst = peers.filter(each => takesPart(each.facts)).sort((a, b) => b.facts.place - a.facts.place)
     const firsts = new Map(lastToFirst.map(({ facts }) => [facts.class, facts]))
     this.#peers = peers.map(({ facts }) => (firsts.get(facts.class) === facts ? { ...facts, place: 0 } : facts))
-    const present = this.#peers.filter(takesPart).map(each => ({ ...each, status: 'waiting' as const }))
+    const present = this.#peers.filter(takesPart)
     const loadingMs = new Map<string, number>()
-    for (const { facts, upgrade } of peers) {
+    for (const [index, facts] of this.#peers.entries()) {
+      const upgrade = peers[index]?.upgrade
       if (upgrade === undefined || !takesPart(facts)) continue
       const loadedMs =
         loadingMs.get(facts.class) ??
         introductionMs(
           upgrade,
-          present.filter(each => each.class === facts.class)
+          present.filter(each => each.class === facts.class).map(each => toWavePeer(each, 'waiting'))
         )
       loadingMs.set(facts.class, loadedMs)
       const readyMs = init.nowMs + loadedMs
-      const times = { readyMs, startMs: Infinity, endMs: Infinity }
-      this.#planned.set(facts.peer, { peer: facts.peer, upgrade, ...times, approved: false, isLimited: false })
+      this.#planned.set(facts.peer, {
+        peer: facts.peer,
+        facts,
+        upgrade,
+        readyMs,
+        startMs: Infinity,
+        endMs: Infinity,
+        approved: false,
+        isLimited: false
+      })
     }
   }
 
-  async run(): Promise<RollOutPlan> {
-    while (this.#nowMs < Infinity && this.#work < workMax && this.#waiting().length > 0) {
-      await this.#round()
-      this.#nowMs = this.#nextMs()
-    }
+  async run(isLarge: boolean): Promise<RollOutPlan> {
+    const large = isLarge ? new LargeRollOut(this.#init, this.#peers, this.#planned) : undefined
+    const hasEnded = await (large?.run() ?? this.#runRounds())
     const { nowMs } = this.#init
     const begun = [...this.#planned.values()]
       .filter(each => each.startMs < Infinity)
@@ -156,9 +139,12 @@ class Simulation {
         peers: peers.map(each => each.peer),
         waits: [...new Set(peers.flatMap(each => each.wait?.reason ?? []))]
       })),
-      ...(begun.length === this.#planned.size && { durationMs: Math.max(0, ...begun.map(each => each.endMs - nowMs)) }),
+      ...(begun.length === this.#planned.size && {
+        durationMs: begun.reduce((ms, each) => Math.max(ms, each.endMs - nowMs), 0)
+      }),
       approvals: begun.filter(each => each.approved).map(each => each.peer),
-      warnings: [...this.#lateWords(begun), ...this.#stuckWords()]
+      ...(large?.hasFunction === true && { isSampled: true }),
+      warnings: [...this.#lateWords(begun), ...this.#stuckWords(hasEnded)]
     }
   }
 
@@ -166,17 +152,27 @@ class Simulation {
     return [...this.#planned.values()].filter(each => each.startMs === Infinity)
   }
 
-  async #round(): Promise<void> {
+  /** Returns false if the rounds have reached `workMax`. */
+  async #runRounds(): Promise<boolean> {
+    const limits = new GroupLimits(this.#init.groups, this.#peers, this.#planned)
+    while (this.#nowMs < Infinity && this.#work < workMax && this.#waiting().length > 0) {
+      await this.#round(limits)
+      this.#nowMs = this.#nextMs()
+    }
+    return this.#work < workMax
+  }
+
+  async #round(limits: GroupLimits): Promise<void> {
     const peers = this.#peers.map(each => this.#announced(each))
     for (const self of peers) {
       const planned = this.#planned.get(self.peer)
       if (planned === undefined || self.phase !== 'waiting' || this.#work >= workMax) continue
-      const bySchedule = await this.#scheduleWait(planned, self, peers)
-      const waits = bySchedule ?? this.#limitWait(planned)
+      const { strategy } = planned.upgrade.schedule
+      this.#work += peers.length + sandboxWork * functionsOf(strategy).length
+      const bySchedule = await askSchedule(strategy, planned, this.#view(planned, self, peers), this.#init.decide)
+      const waits = bySchedule ?? limits.findWait(planned, this.#nowMs)
       if (waits === undefined) {
-        const { upgrade } = planned
-        planned.startMs = this.#nowMs
-        planned.endMs = this.#nowMs + waveOverheadMs + Math.max(upgrade.stableMs, caughtUpMsOf(upgrade))
+        limits.begin(planned, this.#nowMs)
       } else {
         planned.wait = waits
         planned.isLimited = bySchedule === undefined
@@ -191,21 +187,7 @@ class Simulation {
     return { ...facts, running: this.#init.version, phase: this.#nowMs < endMs ? 'trial' : 'committed' }
   }
 
-  async #scheduleWait(planned: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): Promise<Wait | undefined> {
-    const { strategy } = planned.upgrade.schedule
-    this.#work += peers.length + sandboxWork * functionsOf(strategy).length
-    const outcome = await evaluateSchedule(strategy, this.#inputs(planned, self, peers), this.#init.decide)
-    if (!outcome.ok) return wait(`the schedule fails: ${wholeWords(outcome.cause)}`)
-    const { decision } = outcome
-    if (decision.decision === 'upgrade') return undefined
-    // With `or`, the peer has a way that needs no approval.
-    if (decision.kind !== 'approval' || planned.approved || strategy.type === 'any') return decision
-    planned.approved = true
-    planned.wait = decision
-    return this.#scheduleWait(planned, self, peers)
-  }
-
-  #inputs({ upgrade, approved, readyMs }: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): ScheduleInputs {
+  #view({ upgrade }: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): NetworkView {
     const isWholeClass = hasWaves(upgrade.schedule.strategy)
     const isListed = (each: PeerFacts): boolean =>
       each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
@@ -213,39 +195,12 @@ class Simulation {
     return {
       version: this.#init.version,
       nowMs: this.#nowMs,
-      approved,
-      stableMs: upgrade.stableMs,
-      self: { ...self, callsPerSecond: 0, stateBytes: 0, readyMs, freeSinceMs: readyMs },
       isWholeClass,
       members: others.filter(isListed),
       counts: others
         .filter(each => !isListed(each))
         .map(({ peer, ...each }) => ({ ...each, place: stepOf(each.place), count: 1, named: [peer] }))
     }
-  }
-
-  #limitWait(planned: PlannedPeer): Wait | undefined {
-    const { beforeLast } = planned.upgrade.schedule
-    for (const group of this.#init.groups.filter(each => each.members.includes(planned.peer))) {
-      const { members, limit } = group
-      if (limit === 0) return wait(leftOutWords(group))
-      const others = members.filter(peer => peer !== planned.peer)
-      const down = others.filter(peer => this.#isDown(peer))
-      if (down.length >= limit)
-        return wait(`its group may have ${plural(limit, 'member')} down; down now: ${namePeers(down)}`)
-      const upMs = Math.max(planned.readyMs, ...others.map(peer => this.#planned.get(peer)?.endMs ?? 0))
-      if (beforeLast === undefined || upMs === Infinity) continue
-      const untilMs = upMs + (beforeLast === 'approval' ? 0 : beforeLast)
-      planned.approved ||= beforeLast === 'approval'
-      if (this.#nowMs < untilMs) return wait('it is the last member of its group', { untilMs })
-    }
-    return undefined
-  }
-
-  #isDown(peer: string): boolean {
-    const planned = this.#planned.get(peer)
-    if (planned === undefined) return !this.#peers.some(each => each.peer === peer && each.reachable)
-    return planned.startMs <= this.#nowMs && this.#nowMs < planned.endMs
   }
 
   /** Returns the next moment at which a decision can change, or Infinity. */
@@ -280,21 +235,17 @@ class Simulation {
     ]
   }
 
-  #stuckWords(): string[] {
+  #stuckWords(hasEnded: boolean): string[] {
     return [...Map.groupBy(this.#waiting(), each => each.isLimited).values()].flatMap(peers => {
       const [first] = peers
       if (first === undefined) return []
       const reason = first.wait === undefined ? '' : ` (${first.wait.reason})`
-      if (this.#work >= workMax)
+      if (!hasEnded)
         return `This roll-out is too large to simulate to its end. It has not reached ${namesOf(peers)}${reason}.`
       if (first.isLimited) return `${namesOf(peers)} cannot upgrade until the limit of a group allows it${reason}.`
       return `The schedule never lets ${namesOf(peers)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
     })
   }
-}
-
-function takesPart({ reachable, isBlocked }: PeerFacts): boolean {
-  return reachable && isBlocked !== true
 }
 
 function namesOf(peers: readonly PlannedPeer[]): string {

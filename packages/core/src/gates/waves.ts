@@ -59,7 +59,7 @@ export const patienceMs = 30_000
 export const waveOverheadMs = 3000
 
 /** A wave starts when this share of the peers before it has passed. */
-const passedShare = 0.8
+export const passedShare = 0.8
 /** Stuck peers leave room for others, unless they are at least this share of all peers. */
 const stuckShare = 0.05
 
@@ -272,14 +272,16 @@ function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
 
 type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
 
-function limitsOf(order: WaveOrder, self: WavePeer): readonly Rolling[] {
+/** Returns the limits of `rolling` that apply to a peer. */
+export function limitsOf(order: WaveOrder, self: WavePeer): readonly Rolling[] {
   return order.flatMap(step => {
     if (step.type === 'firstThen') return limitsOf(isInStage(step.peers, self) ? step.first : step.others, self)
     return step.type === 'rolling' && isLimitedBy(step, self) ? step : []
   })
 }
 
-function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
+/** Whether a peer counts towards a limit of `rolling`. */
+export function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
   return group === undefined || groups.includes(group)
 }
 

@@ -1,0 +1,72 @@
+import { leftOutWords, namePeers, plural, type Group, type PeerFacts } from '@instar/core'
+import { wait } from '@instar/scheduler'
+import { trialMs, type PlannedPeer, type Wait } from './planned-peer.js'
+
+interface CountedGroup {
+  readonly group: Group
+  readonly index: number
+  /** The members that are silent or on trial, in the order of the group. Trials that have ended are removed at the next look. */
+  down: Array<{ readonly peer: string; readonly position: number; readonly untilMs: number }>
+  waitingCount: number
+  lastEndMs: number
+}
+
+/** Applies the limits of groups to a simulated roll-out (§3). The time must not go back from one call to the next. */
+export class GroupLimits {
+  readonly #byPeer = new Map<string, Array<{ readonly counted: CountedGroup; readonly position: number }>>()
+
+  constructor(groups: readonly Group[], peers: readonly PeerFacts[], planned: ReadonlyMap<string, PlannedPeer>) {
+    const reachable = new Set(peers.filter(each => each.reachable).map(each => each.peer))
+    for (const [index, group] of groups.entries()) {
+      const counted: CountedGroup = { group, index, down: [], waitingCount: 0, lastEndMs: 0 }
+      for (const [position, peer] of group.members.entries()) {
+        if (planned.has(peer)) counted.waitingCount++
+        if (!reachable.has(peer)) counted.down.push({ peer, position, untilMs: Infinity })
+        this.#byPeer.set(peer, [...(this.#byPeer.get(peer) ?? []), { counted, position }])
+      }
+    }
+  }
+
+  /** Returns the same text for all peers that are in the same groups. */
+  keyOf(peer: string): string {
+    return (
+      this.#byPeer
+        .get(peer)
+        ?.map(each => each.counted.index)
+        .join() ?? ''
+    )
+  }
+
+  /** Returns why a group keeps a peer from upgrading now. Marks the peer as approved if it needs that as the last member. */
+  findWait(planned: PlannedPeer, nowMs: number): Wait | undefined {
+    const { beforeLast } = planned.upgrade.schedule
+    for (const { counted } of this.#byPeer.get(planned.peer) ?? []) {
+      const { limit } = counted.group
+      if (limit === 0) return wait(leftOutWords(counted.group))
+      counted.down = counted.down.filter(each => nowMs < each.untilMs)
+      if (counted.down.length >= limit)
+        return wait(
+          `its group may have ${plural(limit, 'member')} down; down now: ${namePeers(counted.down.map(each => each.peer))}`
+        )
+      if (beforeLast === undefined || counted.waitingCount > 1) continue
+      const untilMs = Math.max(planned.readyMs, counted.lastEndMs) + (beforeLast === 'approval' ? 0 : beforeLast)
+      planned.approved ||= beforeLast === 'approval'
+      if (nowMs < untilMs) return wait('it is the last member of its group', { untilMs })
+    }
+    return undefined
+  }
+
+  /** Begins the upgrade of a peer. The peer counts as down until its trial ends. */
+  begin(planned: PlannedPeer, nowMs: number): void {
+    const { peer } = planned
+    planned.startMs = nowMs
+    planned.endMs = nowMs + trialMs(planned)
+    for (const { counted, position } of this.#byPeer.get(peer) ?? []) {
+      counted.down = [...counted.down, { peer, position, untilMs: planned.endMs }].sort(
+        (a, b) => a.position - b.position
+      )
+      counted.waitingCount--
+      counted.lastEndMs = Math.max(counted.lastEndMs, planned.endMs)
+    }
+  }
+}

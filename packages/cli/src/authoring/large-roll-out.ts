@@ -1,0 +1,297 @@
+// A large network has too many peers to run the schedule for each of them in each round. This simulation asks each peer about once:
+//
+// 1. A `WaveLine` says when the waves give a peer its turn.
+// 2. The peer then joins a queue of similar peers, in the order of their places.
+// 3. The real conditions of the schedule, and the limits of the groups, decide for the first peer of each queue. The others wait behind it.
+//
+// A scheduling function is slow, so its `go()` counts for a whole sample of peers. With `or`, each alternative has its own line and queues.
+
+import {
+  functionsOf,
+  isInStage,
+  isInWindow,
+  nextOpeningMs,
+  partsOf,
+  toWavePeer,
+  upgradeOrderOf,
+  type CodeRef,
+  type PeerFacts,
+  type ScheduleDecision,
+  type ScheduleInputs,
+  type SimpleStrategy,
+  type Strategy,
+  type WaveStatus
+} from '@instar/core'
+import { go, wait } from '@instar/scheduler'
+import { GroupLimits } from './group-limits.js'
+import { divideIntoSamples, toCounts, type Sample } from './peer-samples.js'
+import {
+  askSchedule,
+  hourMs,
+  idleMsMax,
+  takesPart,
+  trialMs,
+  type PlannedPeer,
+  type RollOutInit,
+  type Wait
+} from './planned-peer.js'
+import { WaveLine } from './wave-line.js'
+
+/** Peers that leave in the order in which they have come. */
+interface Queue {
+  readonly peers: PlannedPeer[]
+  nextIndex: number
+}
+
+/** Similar peers whose turn has come. `wait` and `isLimited` are those of the last peer that had to wait. */
+interface TurnQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
+  /** The strategy without its waves, or undefined if it has only waves. */
+  readonly conditions: Strategy | undefined
+  /** The conditions need no evaluation before this time. */
+  dueMs: number
+}
+
+/** One alternative of the schedule of one class. */
+interface Alternative {
+  readonly strategy: Strategy
+  readonly readyMs: number
+  readonly line: WaveLine
+  readonly queues: Map<string, TurnQueue>
+}
+
+/** Commits can end a wait of `gradual` early. The simulation checks that at most this often. */
+const recountsMax = 1000
+
+/** Simulates a roll-out in about linear time. It writes its results into the planned peers. */
+export class LargeRollOut {
+  readonly #init: RollOutInit
+  readonly #planned: ReadonlyMap<string, PlannedPeer>
+  readonly #limits: GroupLimits
+  readonly #alternatives: Alternative[] = []
+  readonly #samples: readonly Sample[]
+  readonly #sampleByPeer = new Map<string, Sample>()
+  /** The samples for which each scheduling function has answered `go()`. */
+  readonly #allowed = new Map<CodeRef, Set<Sample>>()
+  /** The peers on trial, by the length of the trial. */
+  readonly #trials = new Map<number, Queue>()
+  #nowMs: number
+  /** The last time at which a peer became ready or committed, or the latest time that a schedule has named. */
+  #progressMs: number
+  #commitsCount = 0
+  #isCutShort = false
+
+  constructor(init: RollOutInit, peers: readonly PeerFacts[], planned: ReadonlyMap<string, PlannedPeer>) {
+    this.#init = init
+    this.#planned = planned
+    this.#limits = new GroupLimits(init.groups, peers, planned)
+    this.#nowMs = init.nowMs
+    for (const ofClass of Map.groupBy(peers, each => each.class).values()) {
+      const first = planned.get(ofClass.find(each => planned.has(each.peer))?.peer ?? '')
+      if (first === undefined) continue
+      const whole = first.upgrade.schedule.strategy
+      const inLine = ofClass.map(each => toWavePeer(each, this.#initialStatus(each)))
+      for (const strategy of whole.type === 'any' ? whole.of : [whole]) {
+        const line = new WaveLine(upgradeOrderOf(strategy), inLine)
+        this.#alternatives.push({ strategy, readyMs: first.readyMs, line, queues: new Map() })
+      }
+    }
+    this.#progressMs = Math.max(init.nowMs, ...this.#alternatives.map(each => each.readyMs))
+    this.#samples = divideIntoSamples(peers, this.hasFunction)
+    for (const sample of this.#samples) {
+      for (const peer of sample.peers) this.#sampleByPeer.set(peer, sample)
+      if (this.#initialStatus(sample.first) === 'passed')
+        sample.begunCount = sample.committedCount = sample.peers.length
+    }
+  }
+
+  /** Whether a schedule has a scheduling function. */
+  get hasFunction(): boolean {
+    return this.#alternatives.some(each => functionsOf(each.strategy).length > 0)
+  }
+
+  /** Returns false if the simulation has ended early, because scheduling functions have taken too long. */
+  async run(): Promise<boolean> {
+    while (this.#nowMs < Infinity && !this.#isCutShort) {
+      this.#endTrials()
+      const begun: PlannedPeer[] = []
+      for (const alternative of this.#alternatives) {
+        if (this.#nowMs < alternative.readyMs) continue
+        this.#giveTurns(alternative)
+        for (const [key, queue] of alternative.queues) {
+          if (queue.dueMs <= this.#nowMs) await this.#drain(queue, begun)
+          if (queue.nextIndex === queue.peers.length) alternative.queues.delete(key)
+        }
+      }
+      // All decisions of one round see the same counts.
+      for (const planned of begun) this.#sampleOf(planned).begunCount++
+      this.#nowMs = this.#nextMs()
+    }
+    this.#explainWaits()
+    return !this.#isCutShort
+  }
+
+  #initialStatus(facts: PeerFacts): WaveStatus {
+    if (!takesPart(facts)) return facts.reachable ? 'late' : 'gone'
+    return this.#planned.has(facts.peer) ? 'waiting' : 'passed'
+  }
+
+  #sampleOf({ peer }: PlannedPeer): Sample {
+    return this.#sampleByPeer.get(peer) as Sample
+  }
+
+  #endTrials(): void {
+    for (const trials of this.#trials.values()) {
+      for (let next = headOf(trials); next && next.endMs <= this.#nowMs; next = trials.peers[++trials.nextIndex]) {
+        this.#sampleOf(next).committedCount++
+        this.#progressMs = Math.max(this.#progressMs, this.#nowMs)
+        for (const { line } of this.#alternatives) line.pass(next.peer)
+        if (++this.#commitsCount % Math.ceil(this.#planned.size / recountsMax) === 0) this.#wakeGradualQueues()
+      }
+    }
+  }
+
+  #wakeGradualQueues(): void {
+    for (const { strategy, queues } of this.#alternatives) {
+      const types = partsOf(strategy).map(each => each.type)
+      if (types.includes('gradual') && !types.includes('function')) for (const queue of queues.values()) queue.dueMs = 0
+    }
+  }
+
+  #giveTurns({ strategy, line, queues }: Alternative): void {
+    line.advance((peer, waveIndex, reason) => {
+      const planned = this.#planned.get(peer) as PlannedPeer
+      if (planned.startMs < Infinity) return
+      if (reason !== undefined) planned.wait = wait(reason)
+      const key = `${waveIndex} ${this.#sampleOf(planned).kind} ${this.#limits.keyOf(peer)}`
+      const queue: TurnQueue = queues.get(key) ?? {
+        conditions: withoutWaves(strategy, planned.facts),
+        peers: [],
+        nextIndex: 0,
+        dueMs: 0,
+        isLimited: false
+      }
+      queue.peers.push(planned)
+      queues.set(key, queue)
+    })
+  }
+
+  /** Starts the peers of a queue, up to the first one that must wait. Adds them to `begun`. */
+  async #drain(queue: TurnQueue, begun: PlannedPeer[]): Promise<void> {
+    const { conditions } = queue
+    for (let next = headOf(queue); next !== undefined; next = queue.peers[++queue.nextIndex]) {
+      if (next.startMs < Infinity) continue
+      copyWait(queue, next)
+      const bySchedule = conditions && (await this.#ask(conditions, next))
+      if (this.#isCutShort) return
+      const waits = bySchedule ?? this.#limits.findWait(next, this.#nowMs)
+      if (waits !== undefined) {
+        queue.wait = waits
+        queue.isLimited = bySchedule === undefined
+        queue.dueMs = this.#dueMs(waits, bySchedule ? partsOf(conditions) : [], next)
+        return
+      }
+      this.#limits.begin(next, this.#nowMs)
+      const trials = this.#trials.get(trialMs(next)) ?? { peers: [], nextIndex: 0 }
+      this.#trials.set(trialMs(next), trials)
+      trials.peers.push(next)
+      begun.push(next)
+    }
+  }
+
+  #ask(conditions: Strategy, planned: PlannedPeer): Promise<Wait | undefined> {
+    const { version } = this.#init
+    const own = this.#sampleOf(planned)
+    const countPeers = () =>
+      this.#samples.flatMap(each => {
+        const isReady = this.#nowMs >= (this.#planned.get(each.first.peer)?.readyMs ?? 0)
+        return toCounts(each, version, isReady, each === own)
+      })
+    const readsCounts = partsOf(conditions).some(({ type }) => ['gradual', 'bigFlip', 'afterClass'].includes(type))
+    const view = {
+      version,
+      nowMs: this.#nowMs,
+      isWholeClass: false,
+      members: [],
+      counts: readsCounts ? countPeers() : []
+    }
+    return askSchedule(conditions, planned, view, async (code, inputs) =>
+      this.#allowed.get(code)?.has(own) === true
+        ? go()
+        : this.#runFunction(code, own, { ...inputs, counts: countPeers() })
+    )
+  }
+
+  async #runFunction(code: CodeRef, sample: Sample, inputs: ScheduleInputs): Promise<ScheduleDecision> {
+    this.#isCutShort = this.#init.signal?.aborted === true
+    const decision = await this.#init.decide(code, inputs)
+    if (decision.decision === 'upgrade')
+      this.#allowed.set(code, (this.#allowed.get(code) ?? new Set<Sample>()).add(sample))
+    return decision
+  }
+
+  /** Returns when to evaluate these parts of a schedule again. The present time stands for the next round. */
+  #dueMs({ untilMs = 0 }: Wait, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
+    const nowMs = this.#nowMs
+    if (untilMs > nowMs) return untilMs
+    // `and` hides the end of one wait if another wait has none.
+    const namedMs = Math.max(...parts.map(part => earliestMs(part, planned)))
+    this.#progressMs = Math.max(this.#progressMs, namedMs)
+    if (namedMs > nowMs) return namedMs
+    const idleMs = nowMs - this.#progressMs
+    const times = parts.map(part => {
+      if (part.type === 'window') return isInWindow([part], nowMs) ? 0 : (nextOpeningMs([part], nowMs) ?? 0)
+      if (part.type !== 'function') return 0
+      // A function can depend on the time without saying so. Ask it again after each trial at first, and later every hour.
+      const trialsCount = Math.floor(Math.max(idleMs, (nowMs - planned.readyMs) / 8) / trialMs(planned))
+      return nowMs + Math.min(Math.max(1, trialsCount) * trialMs(planned), hourMs)
+    })
+    return Math.max(nowMs, ...times)
+  }
+
+  /** Returns the next moment at which a decision can change, or Infinity. */
+  #nextMs(): number {
+    const times = [...this.#trials.values()].map(trials => headOf(trials)?.endMs ?? Infinity)
+    const isIdle = this.#nowMs - this.#progressMs > idleMsMax
+    for (const { readyMs, queues } of this.#alternatives) {
+      times.push(readyMs)
+      for (const queue of queues.values()) if (!isIdle || queue.wait?.untilMs !== undefined) times.push(queue.dueMs)
+    }
+    return times.reduce((nextMs, ms) => (ms > this.#nowMs ? Math.min(nextMs, ms) : nextMs), Infinity)
+  }
+
+  /** Gives each peer that has not begun the reason of its queue. A peer without a turn waits for the same cause as the peers ahead. */
+  #explainWaits(): void {
+    for (const { line, queues } of this.#alternatives) {
+      const cause = [...queues.values()].find(each => !each.isLimited)?.wait
+      for (const { peer, reason } of line.listWaiting()) {
+        const planned = this.#planned.get(peer)
+        if (planned?.startMs === Infinity) planned.wait = cause ?? wait(reason)
+      }
+      for (const queue of queues.values())
+        for (const each of queue.peers) if (each.startMs === Infinity) copyWait(queue, each)
+    }
+  }
+}
+
+function earliestMs(part: SimpleStrategy, { readyMs, facts }: PlannedPeer): number {
+  if (part.type === 'gradual') return readyMs + Math.floor(facts.place * part.overMs)
+  return 'time' in part ? Date.parse(part.time) : 0
+}
+
+function headOf({ peers, nextIndex }: Queue): PlannedPeer | undefined {
+  return peers[nextIndex]
+}
+
+function copyWait(queue: TurnQueue, planned: PlannedPeer): void {
+  if (queue.wait === undefined) return
+  planned.wait = queue.wait
+  planned.isLimited = queue.isLimited
+}
+
+function withoutWaves(strategy: Strategy, peer: PeerFacts): Strategy | undefined {
+  if (strategy.type === 'firstThen')
+    return withoutWaves(isInStage(strategy.peers, peer) ? strategy.first : strategy.others, peer)
+  const conditions = partsOf(strategy).filter(({ type }) => !['eager', 'waves', 'canary', 'rolling'].includes(type))
+  // Without `eager`, conditions would get the default waves.
+  return conditions.length === 0 ? undefined : { type: 'all', of: [...conditions, { type: 'eager' }] }
+}

@@ -1,0 +1,112 @@
+import {
+  isLimitedBy,
+  limitsOf,
+  namePeers,
+  passedShare,
+  sortIntoWaves,
+  type WaveOrder,
+  type WavePeer
+} from '@instar/core'
+
+/** The peers that have the same limits, in the order of the roll-out. */
+interface Queue {
+  readonly limits: ReturnType<typeof limitsOf>
+  readonly peers: readonly WavePeer[]
+  nextIndex: number
+  /** Why the next peer has waited last. */
+  reason?: string
+}
+
+/**
+ * Follows the rules of `waitForWave` for all peers of a class at once, in a roll-out without failures. It keeps counts, so a whole roll-out
+ * costs about as much as a few decisions.
+ */
+export class WaveLine {
+  readonly #waves: Array<{ readonly length: number; passedCount: number }>
+  /** The wave of each peer that has not passed. */
+  readonly #waveIndexes = new Map<string, number>()
+  readonly #queues: readonly Queue[]
+  /** The peers that have got their turn, and have not passed: all of them, and those of each limit. */
+  readonly #busy = new Set<string>()
+  readonly #busyByLimit: ReadonlyMap<Queue['limits'][number], Set<string>>
+  /** The totals of the waves that have begun. */
+  readonly #begun = { wavesCount: 0, peersCount: 0, passedCount: 0 }
+
+  constructor(order: WaveOrder, peers: readonly WavePeer[]) {
+    const waves = sortIntoWaves(order, peers)
+    this.#waves = waves.map(({ length }) => ({ length, passedCount: 0 }))
+    waves.forEach((wave, index) => wave.forEach(({ peer }) => this.#waveIndexes.set(peer, index)))
+    const waiting = waves.flat().filter(each => each.status === 'waiting')
+    const byLimits = Map.groupBy(waiting, each => JSON.stringify(limitsOf(order, each)))
+    this.#queues = [...byLimits.values()].map(queued => ({
+      limits: limitsOf(order, queued[0] as WavePeer),
+      peers: queued,
+      nextIndex: 0
+    }))
+    this.#busyByLimit = new Map(this.#queues.flatMap(({ limits }) => limits.map(limit => [limit, new Set()])))
+    for (const { peer, status } of peers) if (status === 'passed') this.pass(peer)
+  }
+
+  /** Records the commit of a peer. */
+  pass(peer: string): void {
+    const index = this.#waveIndexes.get(peer) ?? Infinity
+    const wave = this.#waves[index]
+    if (wave === undefined) return
+    wave.passedCount++
+    if (index < this.#begun.wavesCount) this.#begun.passedCount++
+    this.#waveIndexes.delete(peer)
+    this.#busy.delete(peer)
+    for (const busy of this.#busyByLimit.values()) busy.delete(peer)
+  }
+
+  /** Calls `onTurn` for each peer whose turn has come since the last call. `reason` says why that peer has waited. */
+  advance(onTurn: (peer: string, waveIndex: number, reason: string | undefined) => void): void {
+    const begun = this.#begun
+    while (begun.passedCount >= passedShare * begun.peersCount) {
+      const wave = this.#waves[begun.wavesCount]
+      if (wave === undefined) break
+      begun.wavesCount++
+      begun.peersCount += wave.length
+      begun.passedCount += wave.passedCount
+    }
+    for (const queue of this.#queues) {
+      for (; queue.nextIndex < queue.peers.length; queue.nextIndex++) {
+        const next = queue.peers[queue.nextIndex] as WavePeer
+        const index = this.#waveIndexes.get(next.peer)
+        if (index === undefined) continue
+        const reason = this.#findWait(queue, index)
+        if (reason !== undefined) {
+          queue.reason = reason
+          break
+        }
+        this.#busy.add(next.peer)
+        for (const [limit, busy] of this.#busyByLimit) if (isLimitedBy(limit, next)) busy.add(next.peer)
+        onTurn(next.peer, index, queue.reason)
+      }
+    }
+  }
+
+  /** Returns the peers that have not got their turn, each with the reason. */
+  listWaiting(): Array<{ peer: string; reason: string }> {
+    return this.#queues.flatMap(({ peers, nextIndex, reason = '' }) =>
+      peers.slice(nextIndex).map(({ peer }) => ({ peer, reason }))
+    )
+  }
+
+  #findWait({ limits }: Queue, waveIndex: number): string | undefined {
+    const { wavesCount } = this.#begun
+    if (waveIndex >= wavesCount)
+      return `wave ${wavesCount} waits for ${this.#busy.size > 0 ? nameSet(this.#busy) : 'silent or blocked peers'}`
+    for (const limit of limits) {
+      const busy = this.#busyByLimit.get(limit)
+      if (busy !== undefined && busy.size >= limit.maxUnavailable)
+        return `peers go ${limit.maxUnavailable} at a time, and this peer waits for ${nameSet(busy)}`
+    }
+    return undefined
+  }
+}
+
+/** Names the first peers of a set, without reading the others. */
+function nameSet(peers: ReadonlySet<string>): string {
+  return namePeers({ length: peers.size, [Symbol.iterator]: () => peers.values() })
+}
