@@ -31,7 +31,7 @@ export {
 export { isWhiteout, makeWhiteout } from './files/roots.js'
 export { assertParts } from './files/state-parts.js'
 export { membersFileName, type MemberSource, type ProgramMember } from './network/member-view.js'
-export { type BoundEndpoint, hasSecondPorts, Ports, whyNotFree } from './network/ports.js'
+export { type BoundEndpoint, hasPrivateNetwork, hasSecondPorts, Ports, whyNotFree } from './network/ports.js'
 export { createLiveEnvironment, type ProgramOutput } from './launch/environment.js'
 export { ProgramDriver, type ProgramDriverInit } from './program-driver.js'
 export { ProgramGate, type ProgramLease } from './network/program-gate.js'

@@ -31,6 +31,8 @@ export interface MemberAddressesInit {
   readonly log: Pick<Logger, 'warn'>
   /** Whether all of 127.0.0.0/8 is loopback. Default: only on Linux. */
   readonly hasManyHosts?: boolean
+  /** The limit of open files. Default: that of this process. */
+  readonly openFilesMax?: number
 }
 
 const fileSchema = z.strictObject({
@@ -41,6 +43,8 @@ const fileSchema = z.strictObject({
 type Given = z.infer<typeof fileSchema>
 
 const attemptsMax = 100
+/** The rest of the open files remains for the peer's connections and its store. */
+const openFilesShare = 0.75
 const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
 
 /** Listens at the addresses of members. Call one method at a time. */
@@ -68,9 +72,10 @@ export class MemberAddresses {
   /**
    * Opens these addresses, and closes all others. If one cannot be opened, the others still are.
    *
+   * @param filesEach - how many open files each address costs the peer
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  async keep(wanted: readonly MemberEndpoint[]): Promise<void> {
+  async keep(wanted: readonly MemberEndpoint[], filesEach = 1): Promise<void> {
     const keys = new Set(wanted.map(keyOf))
     for (const [key, { server }] of this.#open) if (!keys.has(key) && this.#open.delete(key)) server.close()
     const missing = wanted.filter(each => !this.#open.has(keyOf(each)))
@@ -78,12 +83,18 @@ export class MemberAddresses {
     const before = (this.#given ??= await this.#load())
     const given = { ...before, addresses: { ...before.addresses } }
     const failures: unknown[] = []
-    for (const to of missing) await this.#listenFor(to, given).catch((thrown: unknown) => failures.push(thrown))
+    const taken = new Set(Object.values(given.addresses))
+    const filesMax = this.#init.openFilesMax ?? (await findOpenFilesMax())
+    const room = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
+    if (missing.length > room) failures.push(tooFewFiles(wanted.length, filesEach, filesMax))
+    for (const to of missing.slice(0, room))
+      await this.#listenFor(to, given, taken).catch((thrown: unknown) => failures.push(thrown))
     try {
       if (missing.some(each => given.addresses[keyOf(each)] !== before.addresses[keyOf(each)])) await this.#store(given)
     } catch (thrown) {
       // A program must not learn an address that the peer could forget.
-      await this.keep(wanted.filter(each => !missing.includes(each)))
+      const unstored = new Set(missing)
+      await this.keep(wanted.filter(each => !unstored.has(each)))
       throw thrown
     }
     if (failures.length > 0) throw failures[0]
@@ -117,7 +128,7 @@ export class MemberAddresses {
     return stored?.data ?? { isShared: obstacle === undefined, addresses: {} }
   }
 
-  async #listenFor(to: MemberEndpoint, { isShared, addresses }: Given): Promise<void> {
+  async #listenFor(to: MemberEndpoint, { isShared, addresses }: Given, taken: Set<string>): Promise<void> {
     const { network, self, log, onConnection, hasManyHosts = process.platform === 'linux' } = this.#init
     const key = keyOf(to)
     const known = addresses[key]
@@ -127,11 +138,18 @@ export class MemberAddresses {
       const seed = `${network} ${key} ${isShared ? '' : self} ${attempt}`
       const at = known === undefined ? addressFrom(seed, hasManyHosts) : parseListenAddress(known)
       const text = toAddressText(at)
-      if (known === undefined && Object.values(addresses).includes(text)) continue
+      if (known === undefined && taken.has(text)) {
+        if (attempt < attemptsMax) continue
+        throw new InstarError(
+          'ProcessNotStarted',
+          `The peer has no free port for ${what}: run it on Linux, which has more loopback addresses.`
+        )
+      }
       const obstacle = await whyNotListening(server, at)
       if (obstacle === undefined) {
         if (isShared && attempt > 0) log.warn(`the usual address of ${what} is taken, so this peer uses ${text}`)
         addresses[key] = text
+        taken.add(text)
         return void this.#open.set(key, { server, at })
       }
       if (known !== undefined || !isTaken(obstacle) || attempt >= attemptsMax) throw this.#failure(what, obstacle)
@@ -151,6 +169,20 @@ export class MemberAddresses {
     await onDisk(path, () => replaceFile(path, Buffer.from(`${JSON.stringify(given)}\n`), 0o600))
     this.#given = given
   }
+}
+
+/** Only Linux reports the limit. */
+async function findOpenFilesMax(): Promise<number> {
+  const limits = await readFile('/proc/self/limits', 'utf8').catch(() => '')
+  return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity)
+}
+
+function tooFewFiles(addressCount: number, filesEach: number, filesMax: number): InstarError {
+  const needed = Math.ceil((addressCount * filesEach) / openFilesShare)
+  return new InstarError(
+    'ProcessNotStarted',
+    `The peer cannot open ${addressCount} addresses of members, because it may have only ${filesMax} open files: raise that limit to at least ${needed}, with \`ulimit -n\` or LimitNOFILE, and restart the peer.`
+  )
 }
 
 function keyOf({ peer, endpoint }: MemberEndpoint): string {

@@ -12,7 +12,7 @@ import { classAt, isSameClass, messageOf, programsCalledBy, shortPeer, type Call
 import { onDisk, type DataPaths } from '@instar/disk'
 import type { HealthWatch } from '@instar/driver'
 import type { Overlay } from '@instar/network'
-import { membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
+import { hasPrivateNetwork, membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
 import { resetSocket } from '@instar/program/sockets'
 import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTransport } from '@instar/rpc'
 import pLimit from 'p-limit'
@@ -139,7 +139,7 @@ export class MemberCalls implements MemberSource {
       endpoints.map(({ name }) => ({ peer: member.id, endpoint: name }))
     )
     try {
-      await this.#addresses.keep(wanted)
+      await this.#addresses.keep(wanted, this.#countFilesPerAddress(this.#version))
     } finally {
       const entries = called.map(each => this.#entryOf(each, to => this.#addresses.of(to)))
       // A program can rely on each entry having all its addresses.
@@ -147,6 +147,13 @@ export class MemberCalls implements MemberSource {
       if (this.#programsCalledAt(this.#version).length > 0) await this.#write()
     }
     this.#setProblem(undefined)
+  }
+
+  /** The peer opens each address a second time inside a program's private network. */
+  #countFilesPerAddress(version: number): number {
+    const { log, lineage } = this.#init.state()
+    const program = lineage && version <= log.length ? classAt(log, lineage, version).upgrade.program : undefined
+    return program !== undefined && hasPrivateNetwork(program) ? 2 : 1
   }
 
   #programsCalledAt(version: number): CalledProgram[] {

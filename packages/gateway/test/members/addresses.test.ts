@@ -14,9 +14,9 @@ import { parseListenAddress } from '../../src/http/listen-address.js'
 function createMachine(network: string = randomUUID(), hasManyHosts = true) {
   const folder = mkdtempSync(join(tmpdir(), 'instar-addresses-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
-  return (self: string) => {
+  return (self: string, openFilesMax = Infinity) => {
     const addresses = new MemberAddresses({
-      ...{ path: join(folder, self), network, self, hasManyHosts, log: { warn: () => undefined } },
+      ...{ path: join(folder, self), network, self, hasManyHosts, openFilesMax, log: { warn: () => undefined } },
       onConnection: ({ peer, endpoint }, socket) => socket.resume().end(`${self} to ${peer} ${endpoint}`)
     })
     onTestFinished(() => addresses.stop())
@@ -39,6 +39,12 @@ test('300 members get the same addresses at two peers, in whatever order they jo
     await addresses.stop()
   }
   expect([new Set(lists[0]).size, lists[1]]).toEqual([600, lists[0]])
+})
+
+test('the addresses leave a quarter of the open files to the peer', needs('Linux'), async () => {
+  const addresses = createMachine()('one', 80)
+  await expect(addresses.keep(many, 2)).rejects.toThrow('only 80 open files: raise that limit to at least 1600')
+  expect(addresses.all()).toHaveLength(30)
 })
 
 test('later releases of Instar must derive this address', needs('Linux'), async () => {

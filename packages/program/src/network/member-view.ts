@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fillMembers, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
+import { fillMembers, InstarError, membersPlaceholdersOf, type Labels, type ProgramPlan } from '@instar/core'
 import type { Address } from './ports.js'
 
 /** One entry of the file `{members}`. `endpoints` has a `host:port` for each endpoint that is open to the program. */
@@ -29,6 +29,8 @@ export interface MemberSource {
 
 export const membersFileName = 'members.json'
 const sandboxFolder = '/instar/members'
+/** Linux allows 128 KiB for one argument or variable. The margin is for a variable's name and for other placeholders. */
+const filledBytesMax = 127 * 1024
 
 interface Job {
   readonly launcher: { readonly sandbox?: unknown }
@@ -44,7 +46,11 @@ export interface MemberList {
 /** What one command sees of the members. */
 interface MemberView {
   readonly read: ReadonlyArray<{ readonly from: string; readonly to: string }>
-  /** Fills in the placeholders for members. A list has the members of this moment, and only the file stays current. */
+  /**
+   * Fills in the placeholders for members. A list has the members of this moment, and only the file stays current.
+   *
+   * @throws InstarError ProcessNotStarted if the text becomes too long
+   */
   readonly fill: (text: string) => string
 }
 
@@ -59,7 +65,7 @@ export async function viewOfMembers(job: Job, listMembers: () => Promise<MemberL
 }
 
 function fillFrom(list: readonly ProgramMember[], path: string, text: string): string {
-  return fillMembers(text, ({ isSelf, endpoint, form = '%address' }) => {
+  const filled = fillMembers(text, ({ isSelf, endpoint, form = '%address' }) => {
     if (endpoint === undefined) return path
     return list
       .filter(each => Object.hasOwn(each.endpoints, endpoint) && (each.isSelf || !isSelf))
@@ -69,4 +75,9 @@ function fillFrom(list: readonly ProgramMember[], path: string, text: string): s
       })
       .join(',')
   })
+  if (filled === text || Buffer.byteLength(filled) <= filledBytesMax) return filled
+  throw new InstarError(
+    'ProcessNotStarted',
+    `With ${list.length} members, ${text.slice(0, 100)} exceeds the ${filledBytesMax / 1024} KiB of one argument or variable: release a program that reads the file {members} instead.`
+  )
 }
