@@ -21,7 +21,7 @@ export interface MemberWatchInit {
   readonly signal: AbortSignal
 }
 
-/** Certificates expire without any event, so the watch also scans at this interval. */
+/** Certificates expire without any event, so the watch also checks at this interval. */
 const scanEveryMs = 1000
 /** The pause before a scan grows with the roster, so that scans take the same small share of the time in a network of any size. */
 const pauseMsPerPeer = 3
@@ -37,12 +37,22 @@ export interface FoundMember {
   readonly member: ListedMember
 }
 
+/** The other members. The result holds for this log and roster, until the next certificate begins or ends. */
+interface Scan {
+  readonly found: FoundMember[]
+  readonly log: VersionLog
+  readonly membershipChanges: number
+  readonly fromMs: number
+  untilMs: number
+}
+
 /** Derives the list behind `ctx.members` from the roster: all admitted peers with a service, whether they are up or not (§9). */
 export class MemberWatch {
   readonly #init: MemberWatchInit
   #log: VersionLog | undefined
   #found: readonly FoundMember[] = []
   #encoded = ''
+  #lastScan: Scan | undefined
   #timeout: NodeJS.Timeout | undefined
   #scansAtMs = Infinity
 
@@ -88,7 +98,12 @@ export class MemberWatch {
     if (!this.#init.signal.aborted) this.#scanAfter(scanEveryMs)
     const { log } = this.#init.state()
     const now = this.#init.now()
-    const found = [...this.#self(now), ...this.#others(now)].filter(each => each.className !== noClass)
+    const [self, scanned] = [this.#self(now), this.#lastScan?.found]
+    const others = this.#others(now)
+    const isSelfSame =
+      self.length + others.length === this.#found.length && self.every(each => isSame(each, this.#found[0]))
+    if (log === this.#log && others === scanned && isSelfSame) return
+    const found = [...self, ...others]
     const before = this.#found
     if (log === this.#log && found.length === before.length && found.every((each, i) => isSame(each, before[i]))) return
     this.#log = log
@@ -100,6 +115,7 @@ export class MemberWatch {
   #self({ wallMs }: Now): FoundMember[] {
     const admission = this.#init.ownAdmission()
     if (admission.by === 'nothing' || wallMs < admission.fromMs || wallMs >= admission.untilMs) return []
+    if (admission.class === noClass) return []
     const { peer: id, name, labels, groups } = this.#init.state().config
     const allowed = groups.filter(group => admission.groups.includes(group))
     return [{ className: admission.class, name, member: { id, labels, groups: allowed, isReachable: true } }]
@@ -107,9 +123,16 @@ export class MemberWatch {
 
   #others(now: Now): FoundMember[] {
     const state = this.#init.state()
+    const [last, { membershipChanges }] = [this.#lastScan, state.roster]
+    const isUnchanged = last?.log === state.log && last.membershipChanges === membershipChanges
+    if (isUnchanged && last.fromMs <= now.wallMs && now.wallMs < last.untilMs) return last.found
     const found: FoundMember[] = []
+    const scan = (this.#lastScan = { found, log: state.log, membershipChanges, fromMs: now.wallMs, untilMs: Infinity })
     for (const entry of state.roster.values()) {
-      if (entry.admission.by === 'nothing' || !isAdmitted(state, entry, now)) continue
+      if (entry.admission.by === 'nothing' || entry.admission.class === noClass) continue
+      for (const ms of [entry.admission.fromMs, entry.admission.untilMs])
+        if (ms > now.wallMs) scan.untilMs = Math.min(scan.untilMs, ms)
+      if (!isAdmitted(state, entry, now)) continue
       const { peer: id, name, labels = noLabels } = entry.announcement
       const member = { id, labels, groups: groupsOf(entry), isReachable: isLive(entry) }
       found.push({ className: entry.admission.class, name, member })

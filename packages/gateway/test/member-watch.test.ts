@@ -1,6 +1,7 @@
 import { createPeerState, defaultPolicy, defaultTiming, type Admission, type Announcement } from '@instar/core'
 import { MemberList } from '@instar/simulator-runtime/internal'
-import { expect, onTestFinished, test } from 'vitest'
+import fc from 'fast-check'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { certificate, claim, stranger } from '../../core/test/claims.js'
 import { classUpgrade, gateway, logOf } from '../../core/test/descriptors.js'
 import { MemberWatch } from '../src/member-watch.js'
@@ -23,17 +24,24 @@ function watchAs(own: Admission) {
   const now = { wallMs: 1, monoMs: 0 }
   const stopping = new AbortController()
   onTestFinished(() => stopping.abort())
-  const watch = new MemberWatch({
-    ...{ state: () => state, ownAdmission: () => own },
-    ...{ now: () => now, onChange: () => undefined, signal: stopping.signal }
-  })
+  const createWatch = (signal: AbortSignal) =>
+    new MemberWatch({
+      ...{ state: () => state, ownAdmission: () => own },
+      ...{ now: () => now, onChange: () => undefined, signal }
+    })
+  const watch = createWatch(stopping.signal)
   const hear = (peer: string, admission: object, said: Partial<Announcement> = {}): void => {
     const announcement = { ...claim({ state } as never, peer, 2, 'committed'), peer, ...said }
     state.roster.observe({ announcement, admission: { ...certificate, ...admission }, heardMonoMs: 0 }, false, 0)
   }
   const ids = (className: string, group?: string) =>
     new MemberList(watch.current()).select(className, group).map(each => each.id)
-  return { now, hear, ids, state }
+  return { now, hear, ids, state, watch, scanAfresh: () => createWatch(AbortSignal.abort()).found() }
+}
+
+function useFakeTimers(): void {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
 }
 
 test('has no list while the roster is being loaded, and the whole list right afterwards', () => {
@@ -68,4 +76,44 @@ test('drops a member whose certificate expires without any event, and lists this
   expect(ids('Counter1')).toEqual(['brief'])
   now.wallMs = 2
   await expect.poll(() => ids('Counter1'), { timeout: 20_000 }).toEqual([])
+})
+
+test('neither the progress of a roll-out nor time causes a scan', () => {
+  useFakeTimers()
+  const { hear, state, watch } = watchAs(certificate)
+  hear('ann', {}, { class: 'Counter1', seq: 1, labels: { a: 'b' } })
+  watch.current()
+  const scan = vi.spyOn(state.roster, 'values')
+  hear('ann', {}, { class: 'Counter1', seq: 2, labels: { a: 'b' }, running: { version: 3, chainId: '' } })
+  watch.changed()
+  vi.advanceTimersByTime(60_000)
+  expect([state.roster.get('ann')?.announcement.seq, scan.mock.calls]).toEqual([2, []])
+})
+
+test('after any changes, the list equals that of a fresh scan', () => {
+  useFakeTimers()
+  const change = fc.constantFrom<{
+    admission?: object
+    said?: Partial<Announcement>
+    wallMs?: number
+    isSilent?: true
+  }>(
+    ...[{}, stranger, { untilMs: 2 }, { fromMs: 2 }, { groups: [] }].map(admission => ({ admission })),
+    ...[{ name: 'a' }, { labels: { a: 'b' } }, { groups: ['g'] }, { class: 'Gateway' }].map(said => ({ said })),
+    ...[1, 2, 3].map(wallMs => ({ wallMs })),
+    { isSilent: true }
+  )
+  fc.assert(
+    fc.property(fc.array(change, { maxLength: 40, size: 'max' }), changes => {
+      vi.clearAllTimers()
+      const { now, hear, state, watch, scanAfresh } = watchAs({ ...certificate, untilMs: 3 } as Admission)
+      for (const [seq, { admission = {}, said, wallMs, isSilent }] of changes.entries()) {
+        if (wallMs === undefined) hear('ann', admission, { ...said, seq })
+        else now.wallMs = wallMs
+        if (isSilent) state.roster.set('ann', { ...state.roster.get('ann')!, silentMonoMs: 0 })
+        vi.advanceTimersByTime(1000)
+        expect(watch.found()).toEqual(scanAfresh())
+      }
+    })
+  )
 })

@@ -32,10 +32,16 @@ export class Roster {
   /** The wall clock interval around `#now` in which no certificate becomes valid or expires. */
   #steady = { fromMs: -Infinity, untilMs: Infinity }
   #revision = 0
+  #membershipChanges = 0
 
   /** The number of changes to the entries so far. */
   get revision(): number {
     return this.#revision
+  }
+
+  /** Rises when a member joins or leaves, or changes its certificate, class, name, labels, groups or liveness. A roll-out changes none of these. */
+  get membershipChanges(): number {
+    return this.#membershipChanges
   }
 
   get size(): number {
@@ -135,6 +141,7 @@ export class Roster {
       this.#narrowSteady(entry)
     }
     this.#revision++
+    if (!isSameMembership(before, entry)) this.#membershipChanges++
     this.#tallies?.update(before, this.#now, entry, this.#now)
   }
 
@@ -194,6 +201,16 @@ export class Roster {
       else this.#steady.untilMs = Math.min(this.#steady.untilMs, ms)
     }
   }
+}
+
+/** Compares by identity, because the roster keeps the same objects while they stay equal. */
+function isSameMembership(a: RosterEntry | undefined, b: RosterEntry | undefined): boolean {
+  if (a?.admission.by !== 'certificate') return b?.admission.by !== 'certificate'
+  if (a.admission !== b?.admission || (a.silentMonoMs === undefined) !== (b.silentMonoMs === undefined)) return false
+  const [was, is] = [a.announcement, b.announcement]
+  // After a class was renamed, the running version decides whether the certificate fits.
+  const hasSameClass = was.class === is.class && (is.class === a.admission.class || was.running === is.running)
+  return hasSameClass && was.name === is.name && was.labels === is.labels && was.groups === is.groups
 }
 
 function certificateTimesMs({ admission }: RosterEntry): readonly number[] {
