@@ -29,6 +29,7 @@ const limitSections = {
   Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],
   'Known peers': ['admittedMax', 'strangersMax'],
   Connections: ['connectionLimits', 'pingLimits', 'rollCallLimits'],
+  'Address lookups': ['lookupLimits'],
   Relays: ['relayLimits', 'relayedPerConnectionMax'],
   'Bans of peers': ['banLimits'],
   Gossip: ['gossipLimits'],

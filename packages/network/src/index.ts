@@ -5,6 +5,7 @@ export type { FetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
 export { bundleSources, isStillSpreading } from './bundles/bundle-sources.js'
 export { Liveness } from './liveness/liveness.js'
+export { LookupService } from './lookup/lookup-service.js'
 export { peerOf } from './overlay/address-book.js'
 export { assertAddresses, isBootstrapAddress } from './overlay/address-forms.js'
 export {

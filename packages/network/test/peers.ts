@@ -19,6 +19,7 @@ import {
 import { pino } from 'pino'
 import { AdmissionService } from '../src/admission/admission-service.js'
 import { Liveness } from '../src/liveness/liveness.js'
+import { LookupService } from '../src/lookup/lookup-service.js'
 import { Announcements } from '../src/overlay/announcements.js'
 import type { AnnouncementRates } from '../src/overlay/announcement-pace.js'
 import { HeadTopic } from '../src/overlay/head-topic.js'
@@ -243,6 +244,13 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     await announcements.start()
     await liveness.start()
     await sync.start()
+    await new LookupService({
+      overlay,
+      announcements,
+      roster: () => state.roster,
+      certificates: admission,
+      log
+    }).start()
     await overlay.start()
   } catch (thrown) {
     await stop()

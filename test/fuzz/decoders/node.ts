@@ -23,6 +23,12 @@ import { composeHeadMessage, readHeadMessage } from '../../../packages/network/d
 import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
 import { decodeRollCall, encodeRollCall } from '../../../packages/network/dist/liveness/roll-call-streams.js'
+import {
+  decodeLookupRequest,
+  decodeLookupResponse,
+  encodeLookupRequest,
+  encodeLookupResponse
+} from '../../../packages/network/dist/lookup/lookup-messages.js'
 import { copySchema, offerSchema, requestSchema } from '../../../packages/network/dist/bundles/bundle-messages.js'
 import { decodeBundleMessage, decodePiece } from '../../../packages/network/dist/bundles/piece.js'
 import { base58 } from '../base58.js'
@@ -80,6 +86,18 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       covers: ['network:decodeRollCall'],
       seeds: [encodeRollCall({ asks: true, present: ['abcdef', 'ghijkm'], ageMs: 7 })],
       decode: decodeRollCall
+    },
+    {
+      name: 'request of a lookup',
+      covers: ['network:decodeLookupRequest'],
+      seeds: [encodeLookupRequest({ peer: 'abcdef', hops: 3, followsTrail: true, tried: [7] })],
+      decode: decodeLookupRequest
+    },
+    {
+      name: 'response of a lookup',
+      covers: ['network:decodeLookupResponse'],
+      seeds: [encodeLookupResponse(['/ip4/192.0.2.7/tcp/4001'])],
+      decode: decodeLookupResponse
     },
     {
       name: 'container',

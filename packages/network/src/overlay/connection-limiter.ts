@@ -13,6 +13,7 @@ export interface ConnectionLimiterInit {
   readonly sameMachine: boolean
   readonly limits?: Partial<typeof connectionLimits>
   readonly isNeighbour: (peer: string) => boolean
+  readonly holdsReservation?: (peer: string) => boolean
   readonly refusals: Refusals
   readonly now: () => number
 }
@@ -96,6 +97,7 @@ export class ConnectionLimiter {
       machine: machineOf(remoteAddr),
       inbound: direction === 'inbound',
       openedAtMs: timeline.open,
+      holdsReservation: this.#init.holdsReservation?.(peer) === true,
       neighbour: this.#init.isNeighbour(peer)
     }
   }

@@ -9,6 +9,8 @@ export interface OpenConnection {
   readonly openedAtMs: number
   /** Whether the other end is a peer of this network and not a client. */
   readonly neighbour: boolean
+  /** Whether one end has a place at the other's relay. */
+  readonly holdsReservation?: boolean
 }
 
 export interface ExcessConnection {
@@ -21,7 +23,7 @@ export interface ExcessConnection {
  * loses its newest connection first.
  *
  * Two kinds of connection are protected, because they are unlikely to belong to an attacker: outbound connections, and connections to the
- * longest-connected neighbours.
+ * longest-connected neighbours. A member with a place at this relay is protected too, because it would become unreachable.
  *
  * If all peers run on one machine, the newest connection is closed.
  */
@@ -53,7 +55,9 @@ function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): Re
   const peers = new Set<string>()
   for (const { peer, inbound, neighbour } of byAge)
     if (inbound && neighbour && peers.size < protectedMax) peers.add(peer)
-  return new Set(byAge.filter(each => !each.inbound || peers.has(each.peer)))
+  // Only one connection of each such member counts, so that these members cannot fill the limit.
+  const reserved = new Map(byAge.filter(each => each.holdsReservation).map(each => [each.peer, each]))
+  return new Set([...byAge.filter(each => !each.inbound || peers.has(each.peer)), ...reserved.values()])
 }
 
 function largest(machines: ReadonlyMap<string, OpenConnection[]>): [string, OpenConnection[]] {

@@ -17,6 +17,8 @@ export const connectionLimits = limits({
    * limit, the remote machine with the most connections loses its newest connection.
    */
   openMax: 300,
+  /** The maximum number of connections that a peer opens itself. Above the limit, a call to a further member closes an older one. */
+  outboundMax: 256,
   /**
    * The maximum number of connections per peer id. Two connections are normal if both ends dial simultaneously. Above the limit, the oldest
    * connection is closed, because it may have died unnoticed.
@@ -65,6 +67,29 @@ export const rollCallLimits = limits({
   messageCostBytes: 1024,
   /** A message that cannot be sent within this time is dropped. */
   sendMs: 20_000
+})
+
+export const lookupLimits = limits({
+  /** The maximum number of peers that one request visits. */
+  hopsMax: 24,
+  /** The rate limit for the requests that a peer starts, and for those from one neighbour: average per second, and burst size. */
+  requestsPerSecond: 20,
+  requestsAtOnce: 400,
+  /** The rate limit for forwarding the requests for one member to a random neighbour: average per second, and burst size. */
+  randomStepsPerSecond: 0.2,
+  randomStepsAtOnce: 48,
+  /** The rate limit for the members that a peer dials for all its clients: average per second, and burst size. */
+  forClientsPerSecond: 2,
+  forClientsAtOnce: 64,
+  /** The backoff after a failed lookup. It doubles with each failure, and ends when the member restarts. */
+  retryMinMs: 5000,
+  retryMaxMs: 5 * 60_000,
+  /** The timeout for the response to a request. */
+  requestMs: 10_000,
+  /** The maximum size of a request or a response. */
+  messageBytesMax: 4096,
+  /** The maximum number of failed addresses that a request excludes. */
+  triedMax: 64
 })
 
 /** What a publicly reachable peer relays for others. Its operator can change these limits with the setting `relay`. */

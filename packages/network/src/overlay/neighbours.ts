@@ -7,6 +7,8 @@ import { peerOf, type AddressBook } from './address-book.js'
 const neighboursWanted = 8
 /** A peer that lacks a relay dials members with a public address until it has this many neighbours. */
 const neighboursForRelayMax = 32
+/** If all those relays are full, the peer tries a few others at this interval. */
+const relaySearchMs = 15_000
 const dialsAtOnce = 4
 const maintainMs = 2000
 /** How often a peer dials a random known peer even when it has enough neighbours. These dials reconnect a partitioned network. */
@@ -26,6 +28,8 @@ export interface NeighboursInit {
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
   /** Whether this peer has too few relays. Default: false. */
   wantsRelay?(): boolean
+  /** Whether this peer has no relay, because those that it has asked are full. Default: false. */
+  isTurnedAway?(): boolean
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
   dial(peer: KnownPeer): Promise<unknown>
@@ -44,6 +48,7 @@ export class Neighbours {
   /** The peers that {@link search} has dialled, oldest first. */
   readonly #searched: string[] = []
   #searchAtMs = 0
+  #relaySearchAtMs = 0
 
   constructor(init: NeighboursInit) {
     this.#init = init
@@ -72,6 +77,7 @@ export class Neighbours {
     if (!this.#running) return
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.maintain(), maintainMs * (0.75 + this.#init.random() / 2))
+    this.#maybeSearchRelay()
     const wanted = neighboursWanted - this.#init.neighbours().size - this.#dialling.size
     // First dial a neighbour that has disconnected, to find out whether it is still running.
     const left = this.#init.book.unsure()
@@ -88,11 +94,9 @@ export class Neighbours {
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
     const candidates = this.#init.book.candidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
-    const isMember = (peer: string) => this.#bootstrapPeers.has(peer) || isAdmitted(peer)
-    const isPublic = (peer: string) => this.#init.book.addressesOf(peer).some(each => scopeOf(each) === 'public')
     // A network without public peers searches for ever, so look only at a sample in each round.
-    const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => isMember(peer) && isPublic(peer))
-    const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && isMember(peer))]
+    const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => this.#mayBeRelay(peer))
+    const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && this.#isMember(peer))]
     const chosen: KnownPeer[] = []
     for (const known of new Set([...members, ...(wanted > 0 || isExploring ? [...first, ...candidates] : [])]))
       if (chosen.length < count && this.#takeDial(known.peer)) chosen.push(known)
@@ -100,15 +104,32 @@ export class Neighbours {
   }
 
   /** Dials a few random peers even if this peer has enough neighbours. These connections replace those of earlier searches. */
-  search(): void {
+  search(isWanted = (_peer: string): boolean => true): void {
     if (!this.#running || this.#init.now() < this.#searchAtMs) return
     this.#searchAtMs = this.#init.now() + maintainMs
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
-    for (const known of this.#init.book.candidates(busy).slice(0, dialsAtOnce - this.#dialling.size)) {
+    const candidates = this.#init.book.candidates(busy).filter(({ peer }) => isWanted(peer))
+    for (const known of candidates.slice(0, dialsAtOnce - this.#dialling.size)) {
       if (!this.#searched.includes(known.peer)) this.#searched.push(known.peer)
       void this.#dial(known)
     }
     for (const peer of this.#searched.splice(0, this.#searched.length - searchedMax)) this.#init.hangUp(peer)
+  }
+
+  #maybeSearchRelay(): void {
+    const nowMs = this.#init.now()
+    const isStuck = this.#init.neighbours().size >= neighboursForRelayMax && this.#init.isTurnedAway?.() === true
+    if (!isStuck || nowMs < this.#relaySearchAtMs) return
+    this.#relaySearchAtMs = nowMs + relaySearchMs
+    this.search(peer => this.#mayBeRelay(peer))
+  }
+
+  #mayBeRelay(peer: string): boolean {
+    return this.#isMember(peer) && this.#init.book.addressesOf(peer).some(each => scopeOf(each) === 'public')
+  }
+
+  #isMember(peer: string): boolean {
+    return this.#bootstrapPeers.has(peer) || this.#init.isAdmitted?.(peer) !== false
   }
 
   /** Counts a dial against the rate limit, and returns whether the limit allows the dial. Bootstrap peers are exempt. */

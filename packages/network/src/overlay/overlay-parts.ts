@@ -54,7 +54,7 @@ export interface OverlayParts {
 /** Creates the libp2p node with its connection limits. The node is not started yet. */
 export async function createOverlayParts(
   init: OverlayInit,
-  own: Pick<NodeInit, 'addresses' | 'isOwnRelay' | 'getsGossip'>
+  own: Pick<NodeInit, 'addresses' | 'isOwnRelay' | 'getsGossip'> & { holdsReservation(peer: string): boolean }
 ): Promise<OverlayParts> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()
@@ -63,6 +63,7 @@ export async function createOverlayParts(
   const limiter = new ConnectionLimiter({
     sameMachine,
     ...defined({ limits: init.connections }),
+    holdsReservation: peer => own.holdsReservation(peer),
     isNeighbour: peer => neighbourIds.has(peer),
     refusals,
     now

@@ -2,10 +2,8 @@ import { EventEmitter } from 'node:events'
 import { defined, messageOf, shortPeer, unlessAborted } from '@instar/core'
 import {
   Connector,
-  DialFailure,
   gossipScoreOf,
   relayAddressOf,
-  relayedAddress,
   roundTrip,
   scopeOf,
   widestFirst,
@@ -28,6 +26,7 @@ import { toListenError, unreachable } from './network-errors.js'
 import { createOverlayParts, type OverlayInit, type OverlayParts } from './overlay-parts.js'
 import { Detours } from './detours.js'
 import type { LanDiscovery } from './lan-discovery.js'
+import { PeerDialler } from './peer-dialler.js'
 import { noPrivacy, type Privacy } from './privacy.js'
 import { Reachability, type Reach } from './reachability.js'
 import type { BannedPeer } from './ban-list.js'
@@ -68,9 +67,12 @@ export class Overlay {
   readonly #neighbourIds: Set<string>
   readonly #now: () => number
   readonly peerId: string
+  readonly dialler: PeerDialler
+  /** The protocols of each connected peer of this network. */
+  readonly #protocols = new WeakMap<Connection, readonly string[]>()
   readonly #book: AddressBook
   readonly #gossip: Gossip
-  readonly #dialler: Neighbours
+  readonly #neighbours: Neighbours
   readonly #monitor: ConnectionMonitor
   readonly #events = new EventEmitter<Record<keyof OverlayEvents, [peer: string]>>().setMaxListeners(0)
   readonly #connector: Connector
@@ -107,7 +109,7 @@ export class Overlay {
       connections: () => node.getConnections(),
       isPreferred: peer => neighbourIds.has(peer) && init.isAdmitted?.(peer) !== false
     })
-    this.#dialler = new Neighbours({
+    this.#neighbours = new Neighbours({
       book: this.#book,
       bootstrap: init.bootstrap,
       isAdmitted: init.isAdmitted,
@@ -116,9 +118,10 @@ export class Overlay {
       random,
       connected: () => this.connected(),
       neighbours: () => this.#neighbourIds,
-      hangUp: peer => this.#hangUp(peer),
+      hangUp: peer => (this.#reachability.holdsReservation(peer) ? undefined : this.#hangUp(peer)),
+      isTurnedAway: () => this.#reachability.reservations.isTurnedAway(),
       wantsRelay: () => this.#reachability.reservations.wantsMore(),
-      dial: ({ peer }) => this.#connectTo(peer)
+      dial: ({ peer }) => this.dialler.dialKnown(peer)
     })
     this.#connector = new Connector(node)
     this.#reachability = new Reachability({
@@ -127,6 +130,7 @@ export class Overlay {
       candidates: () => this.#relayCandidates(),
       onAddresses: () => this.#events.emit('moved', this.peerId)
     })
+    this.dialler = this.#createDialler()
     this.#detours = new Detours({
       ...{ node, connector: this.#connector, book: this.#book, log: init.log },
       neighbours: neighbourIds,
@@ -140,6 +144,7 @@ export class Overlay {
       // Any stranger gets these addresses, and a relayed one names another member. Members get all addresses in a sync.
       addresses: () => overlay.addresses().filter(each => !overlay.privacy.isPrivate() || !relayAddressOf(each)),
       getsGossip: peer => overlay.privacy.mayKnow(peer),
+      holdsReservation: peer => overlay.#reachability.holdsReservation(peer),
       isOwnRelay: relay => overlay.#reachability.reservations.has(relay)
     })
     const overlay: Overlay = new Overlay(init, parts)
@@ -185,6 +190,19 @@ export class Overlay {
     return [...this.#neighbourIds].filter(peer => this.#isAdmitted(peer))
   }
 
+  /** Returns the connected peers of this network that support a protocol. */
+  neighboursWith(protocol: string): string[] {
+    const connections = this.#node
+      .getConnections()
+      .filter(each => each.status === 'open' && this.#protocols.get(each)?.includes(protocol))
+    return [...new Set(connections.map(({ remotePeer }) => remotePeer.toString()))]
+  }
+
+  /** Returns the known addresses of another peer, which may be outdated. */
+  addressesOf(peer: string): readonly string[] {
+    return this.#book.addressesOf(peer)
+  }
+
   contacts(): Contacts {
     const aloneSinceMs = this.#neighbourIds.size === 0 ? this.#aloneSinceMs : undefined
     const failures = this.#book.errors().slice(0, failuresShownMax).flatMap(worthShowing).slice(0, failuresShownMax)
@@ -213,7 +231,7 @@ export class Overlay {
     await this.#reachability.start()
     if (this.#init.mdns === true) await this.#searchLan()
     this.#gossip.subscribe()
-    this.#dialler.start()
+    this.#neighbours.start()
     if (this.#init.pings !== false) this.#monitor.start()
     this.#timers = [
       setInterval(() => void this.#save(), saveEveryMs),
@@ -230,7 +248,7 @@ export class Overlay {
 
   /** Disconnects from all peers. This takes at most a few seconds. */
   async stop(): Promise<void> {
-    this.#dialler.stop()
+    this.#neighbours.stop()
     this.#monitor.stop()
     for (const timer of this.#timers) clearInterval(timer)
     this.#lan?.stop()
@@ -256,7 +274,7 @@ export class Overlay {
     try {
       // The service can make calls while the peer still loads its roster.
       await unlessAborted(this.#started.promise, bounded)
-      const connection = await unlessAborted(this.#connectTo(peer), bounded)
+      const connection = await unlessAborted(this.dialler.connect(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
     } catch (thrown) {
       throw unreachable(`peer ${shortPeer(peer)}`, thrown)
@@ -304,12 +322,12 @@ export class Overlay {
   learn(peers: readonly KnownPeer[], from?: string): void {
     const own = peers.find(({ peer }) => peer === from)
     if (own !== undefined && this.#neighbourIds.has(own.peer)) this.#meet(own.peer, own.addresses)
-    if (this.#book.hear(peers)) this.#dialler.maintain()
+    if (this.#book.hear(peers)) this.#neighbours.maintain()
   }
 
   /** Connects to a few more peers. Call it when the current neighbours lack something that this peer needs, such as a bundle. */
   search(): void {
-    this.#dialler.search()
+    this.#neighbours.search()
   }
 
   /** Returns this peer in the form in which its neighbours store it. */
@@ -356,19 +374,16 @@ export class Overlay {
     return () => this.#events.off(event, listener)
   }
 
-  async #connectTo(peer: string): Promise<Connection> {
-    // A relay cannot dial through itself. The attempt would be reported as "another identity".
-    const known = this.#book.addressesOf(peer).filter(each => relayAddressOf(each)?.endsWith(this.peerId) !== true)
-    // A member's addresses may be unknown or outdated here, but it often uses the same relays as this peer.
-    const relays = this.#isAdmitted(peer) ? this.#reachability.reservations.relayAddresses() : []
-    const guessed = relays.filter(relay => peerOf(relay) !== peer).map(relay => relayedAddress(relay, peer))
-    try {
-      return await this.#connector.connect(peer, [...known, ...guessed])
-    } catch (thrown) {
-      const errors = thrown instanceof DialFailure ? thrown.failures.filter(each => known.includes(each.address)) : []
-      if (this.#book.noteErrors(peer, errors)) this.#events.emit('unreachable', peer)
-      throw thrown
-    }
+  #createDialler(): PeerDialler {
+    const { reservations } = this.#reachability
+    return new PeerDialler({
+      ...{ self: this.peerId, connector: this.#connector, book: this.#book, reservations },
+      isAdmitted: peer => this.#isAdmitted(peer),
+      connections: () => this.#node.getConnections(),
+      holdsReservation: peer => this.#reachability.holdsReservation(peer),
+      outboundMax: this.#limiter.limits.outboundMax,
+      onUnreachable: peer => this.#events.emit('unreachable', peer)
+    })
   }
 
   #isAdmitted(peer: string): boolean {
@@ -409,11 +424,12 @@ export class Overlay {
       this.#removeNeighbour(detail.toString())
       this.#events.emit('disconnected', detail.toString())
       forgetPeerLater(this.#node, detail, this.#init.log)
-      this.#dialler.maintain()
+      this.#neighbours.maintain()
     })
     this.#node.addEventListener('peer:identify', ({ detail }) => {
       // Other peers cannot dial a client, so do not store its addresses.
       if (!detail.protocols.includes(this.#init.peerProtocol)) return
+      this.#protocols.set(detail.connection, detail.protocols)
       this.#meet(detail.peerId.toString(), detail.listenAddrs.map(String))
     })
   }

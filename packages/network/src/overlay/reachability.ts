@@ -71,6 +71,11 @@ export class Reachability {
     return this.#init.node.status === 'stopped' ? [] : this.#addresses
   }
 
+  /** Whether this peer has a place at the other peer's relay, or the other way round. */
+  holdsReservation(peer: string): boolean {
+    return this.reservations.has(peer) || this.#relay?.has(peer) === true
+  }
+
   /** Undefined if only programs on this machine can reach the peer. */
   reach(): Reach | undefined {
     if (this.#mapping === undefined && this.#addresses.every(each => scopeOf(each) === 'loopback')) return undefined

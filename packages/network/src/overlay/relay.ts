@@ -74,6 +74,10 @@ export class Relay {
     return { members: this.#reservations.size, connections: this.#circuits.size, bytes: this.#bytes }
   }
 
+  has(member: string): boolean {
+    return this.#reservations.has(member)
+  }
+
   /** Handles a stream of the `hop` protocol. @throws Error if the request is malformed or late */
   async serve(stream: Stream, connection: Connection): Promise<void> {
     // Until a circuit exists, the other end has nothing to send but its request.

@@ -10,7 +10,7 @@ const relaysWanted = 2
 /** Enough for IPv4 and IPv6. */
 const addressesPerRelayMax = 2
 /** When to ask a neighbour again. A relay soon learns that a new peer is admitted, but a peer that is no relay rarely becomes one. */
-const retryMs = { soon: 1500, late: 60_000 }
+const retryMs = { soon: 1500, late: 60_000, full: 60_000 }
 
 export interface ReservationsInit {
   /** One direct connection to each admitted neighbour that may be a relay. */
@@ -28,6 +28,7 @@ export class Reservations {
   /** The addresses of each relay, by its peer id. The list is empty while the request is under way. */
   readonly #relays = new Map<string, readonly string[]>()
   readonly #notBeforeMs = new WeakMap<Connection, number>()
+  #fullAtMs = -Infinity
 
   constructor(init: ReservationsInit) {
     this.#init = init
@@ -44,6 +45,11 @@ export class Reservations {
 
   wantsMore(): boolean {
     return this.#relays.size < relaysWanted
+  }
+
+  /** Whether this peer has no relay, and a full one has recently refused it. */
+  isTurnedAway(): boolean {
+    return this.relayAddresses().length === 0 && performance.now() < this.#fullAtMs + 2 * retryMs.full
   }
 
   /** Asks neighbours for a place if this peer has too few. */
@@ -65,7 +71,8 @@ export class Reservations {
     })
     if (typeof outcome === 'string' || connection.status !== 'open') {
       this.#relays.delete(relay)
-      this.#notBeforeMs.set(connection, performance.now() + (outcome === 'soon' ? retryMs.soon : retryMs.late))
+      if (outcome === 'full') this.#fullAtMs = performance.now()
+      this.#notBeforeMs.set(connection, performance.now() + retryMs[typeof outcome === 'string' ? outcome : 'late'])
       this.maintain()
       return
     }
@@ -84,6 +91,7 @@ async function request(connection: Connection): Promise<readonly string[] | keyo
   const { stream, answer } = await ask(connection, relayProtocols.hop, [[fields.hop.type, types.hop.reserve]])
   await stream.close()
   if (has(answer, fields.hop.status, statuses.denied)) return 'soon'
+  if (has(answer, fields.hop.status, statuses.full)) return 'full'
   const reservation = decodeMessage(bytesOf(answer, fields.hop.reservation)[0])
   const addresses = bytesOf(reservation, fields.reservation.addresses)
     .map(bytes => multiaddr(bytes).toString())

@@ -106,3 +106,32 @@ it("a thousand strangers do not displace a member's address", async () => {
   for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
   expect([book.hasMet(member), book.hasMet(stranger)]).toEqual([true, false])
 })
+
+it.for([true, false])(
+  'looks beyond 32 neighbours for a relay only if full ones have refused it (%s)',
+  async isRefused => {
+    const keys = await Promise.all(Array.from({ length: 80 }, () => generateKeyPair('Ed25519')))
+    const [connected, asked] = [new Set<string>(), new Set<string>()]
+    let nowMs = 0
+    const neighbours = new Neighbours({
+      book: new AddressBook('self', () => nowMs, Math.random),
+      bootstrap: keys.map(key => `/ip4/203.0.113.7/tcp/1/p2p/${peerIdFromPrivateKey(key).toString()}`),
+      ...{ log: pino({ enabled: false }), now: () => nowMs, random: Math.random },
+      ...{
+        wantsRelay: () => true,
+        isTurnedAway: () => isRefused,
+        connected: () => connected,
+        neighbours: () => connected
+      },
+      dial: async ({ peer }) => [connected.add(peer), asked.add(peer)],
+      hangUp: peer => connected.delete(peer)
+    })
+    neighbours.start()
+    onTestFinished(() => neighbours.stop())
+    for (let round = 0; round < 200; round++, nowMs += 15_000) {
+      neighbours.maintain()
+      await setImmediate()
+    }
+    expect([asked.size, connected.size]).toEqual(isRefused ? [80, 44] : [32, 32])
+  }
+)

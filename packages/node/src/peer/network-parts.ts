@@ -7,6 +7,7 @@ import {
   Credentials,
   HeadTopic,
   Liveness,
+  LookupService,
   RunRecord,
   NeighbourClocks,
   Sync,
@@ -123,6 +124,13 @@ export async function createNetworkParts(foundation: Foundation) {
     refusals,
     log
   })
+  const lookup = new LookupService({
+    overlay,
+    roster: () => engine.state.roster,
+    announcements,
+    certificates: admission,
+    log
+  })
   const details = new MemberDetails({
     ...{ engine, sync, credentials, store, log },
     onName: () => events.emit('statusChanged')
@@ -195,6 +203,7 @@ export async function createNetworkParts(foundation: Foundation) {
     details,
     announcements,
     liveness,
+    lookup,
     sync,
     pullInBackground,
     histories,

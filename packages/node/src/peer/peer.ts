@@ -235,6 +235,7 @@ export class Peer extends PeerEventTarget {
     await parts.liveness.start()
     await sync.start()
     await parts.exchange.start()
+    await parts.lookup.start()
     await rpc.start()
     await parts.memberCalls.start()
     this.#followNeighbours()

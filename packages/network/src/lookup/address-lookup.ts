@@ -1,0 +1,160 @@
+// Finds a member whose address is unknown or outdated. A lookup sends requests, which travel from neighbour to neighbour until one of them
+// knows an address. The response returns the same way. A request never branches, and opens no connection.
+//
+// Each peer remembers the neighbour that has brought a member's newest announcement. These *trails* lead back to the member, so two requests
+// usually suffice. A trail can be broken, or end at a liar. Further requests therefore take random steps. They succeed because syncs give an
+// address to the neighbours of the member's neighbours.
+//
+// Addresses carry no signature. The handshake proves an address, and the peer stores none before that.
+
+import { crc32 } from 'node:zlib'
+import { backoffMs, setNewest, TokenBucket, TokenBuckets } from '@instar/core'
+import { waitAtMost } from '@instar/rpc'
+import { lookupLimits } from '../overlay/limits.js'
+
+/** A request for the addresses of `peer`. */
+export interface LookupRequest {
+  readonly peer: string
+  /** How many more times the receiver and its successors may forward the request. */
+  readonly hops: number
+  readonly followsTrail: boolean
+  /** The CRC-32 of each address that the origin has already dialled. */
+  readonly tried: readonly number[]
+}
+
+export interface AddressLookupInit {
+  /** Returns the admitted neighbours that accept requests. */
+  readonly neighbours: () => readonly string[]
+  /** Returns the neighbour that has brought a member's newest announcement. */
+  readonly trailTo: (peer: string) => string | undefined
+  readonly addressesOf: (peer: string) => readonly string[]
+  readonly memberCount: () => number
+  /** Returns a neighbour's response, which is empty after an error. Never rejects. */
+  readonly send: (neighbour: string, request: LookupRequest) => Promise<readonly string[]>
+  /** Returns whether the peer is connected afterwards. Never rejects. */
+  readonly dial: (peer: string, addresses: readonly string[]) => Promise<boolean>
+  readonly monoMs: () => number
+  readonly random: () => number
+}
+
+/** The number of requests in each round. The last two rounds run only if they cannot visit more peers than the network has. */
+const rounds = [2, 8, 32, 128]
+/** All trails to a member merge, so more requests on them would find nothing more. */
+const trailRequestsMax = 4
+/** The next round begins after this time, even if responses or dials are pending. */
+const roundMs = 1500
+const failuresMax = 1000
+
+interface Search {
+  readonly peer: string
+  readonly tried: Set<string>
+  readonly dials: Array<Promise<void>>
+  readonly connected: PromiseWithResolvers<void>
+  isConnected: boolean
+}
+
+/** Starts this peer's lookups, and answers or forwards the requests of others. */
+export class AddressLookup {
+  readonly #init: AddressLookupInit
+  readonly #running = new Map<string, Promise<boolean>>()
+  readonly #failures = new Map<string, { readonly epoch: number; readonly count: number; readonly untilMs: number }>()
+  readonly #sent: TokenBucket
+  readonly #received: TokenBuckets
+  readonly #randomSteps: TokenBuckets
+
+  constructor(init: AddressLookupInit) {
+    const { requestsPerSecond, requestsAtOnce, randomStepsPerSecond, randomStepsAtOnce } = lookupLimits
+    const now = init.monoMs
+    this.#init = init
+    this.#sent = new TokenBucket(requestsPerSecond, requestsAtOnce, now())
+    this.#received = new TokenBuckets({ perSecond: requestsPerSecond, atOnce: requestsAtOnce, now })
+    this.#randomSteps = new TokenBuckets({ perSecond: randomStepsPerSecond, atOnce: randomStepsAtOnce, now })
+  }
+
+  /**
+   * Looks a peer up, and connects to it. Concurrent callers share one lookup. After a failure, further lookups fail at once, until the
+   * backoff ends or the peer has another `epoch`.
+   *
+   * @returns whether the peer is connected
+   */
+  connect(peer: string, epoch: number): Promise<boolean> {
+    const running = this.#running.get(peer) ?? this.#maybeSearch(peer, epoch).finally(() => this.#running.delete(peer))
+    this.#running.set(peer, running)
+    return running
+  }
+
+  /** Returns the response to a member's request. */
+  async answer(from: string, request: LookupRequest): Promise<readonly string[]> {
+    const { addressesOf, neighbours, send } = this.#init
+    if (!this.#received.take(from)) return []
+    const untried = addressesOf(request.peer).filter(address => !request.tried.includes(crc32(address)))
+    if (untried.length > 0 || request.hops === 0) return untried
+    const others = neighbours().filter(each => each !== from && each !== request.peer)
+    const onTrail = this.#findTrail(request, others)
+    // When a much-called member dies, all its callers search at once.
+    const next = onTrail ?? (this.#randomSteps.take(request.peer) ? this.#pick(others) : undefined)
+    return next === undefined
+      ? []
+      : send(next, { ...request, hops: Math.min(request.hops, lookupLimits.hopsMax - 1) - 1 })
+  }
+
+  async #maybeSearch(peer: string, epoch: number): Promise<boolean> {
+    const { monoMs, addressesOf, memberCount, neighbours } = this.#init
+    if (this.#failures.get(peer)?.epoch !== epoch) this.#failures.delete(peer)
+    const { count = 0, untilMs = -Infinity } = this.#failures.get(peer) ?? {}
+    if (monoMs() < untilMs || neighbours().length === 0) return false
+    const tried = new Set(addressesOf(peer))
+    const search: Search = { peer, tried, dials: [], connected: Promise.withResolvers(), isConnected: false }
+    const unlessConnected = (work: Promise<unknown>) => Promise.race([work, search.connected.promise])
+    for (const [index, requestCount] of rounds.entries()) {
+      if (search.isConnected || (index >= 2 && requestCount * lookupLimits.hopsMax > memberCount())) break
+      if (this.#sent.take(requestCount, monoMs()))
+        await waitAtMost(roundMs, unlessConnected(this.#runRound(search, requestCount)))
+      // A lookup that has sent nothing causes no backoff.
+      else if (index === 0) return false
+    }
+    await unlessConnected(Promise.all(search.dials))
+    const failure = { epoch, count: count + 1, untilMs: monoMs() + backoffMs(lookupLimits, count + 1) }
+    if (!search.isConnected) setNewest(this.#failures, peer, failure, failuresMax)
+    return search.isConnected
+  }
+
+  async #runRound(search: Search, requestCount: number): Promise<void> {
+    const { neighbours, memberCount, send } = this.#init
+    const { peer } = search
+    const candidates = neighbours()
+    const hops = Math.min(lookupLimits.hopsMax - 1, memberCount())
+    const tried = Array.from(search.tried, address => crc32(address)).slice(0, lookupLimits.triedMax)
+    // Each neighbour causes one dial in a round. So a lying neighbour can neither cause many, nor displace the responses of others.
+    const dialledFor = new Set<string>()
+    const sendRequest = async (index: number): Promise<void> => {
+      const request = { peer, hops, followsTrail: index < trailRequestsMax, tried }
+      const neighbour = (index === 0 ? this.#findTrail(request, candidates) : undefined) ?? this.#pick(candidates)
+      if (neighbour === undefined) return
+      const untried = (await send(neighbour, request)).filter(address => !search.tried.has(address))
+      if (untried.length === 0 || search.isConnected || dialledFor.has(neighbour)) return
+      dialledFor.add(neighbour)
+      const dial = this.#dial(search, untried)
+      search.dials.push(dial)
+      await dial
+    }
+    await Promise.all(Array.from({ length: requestCount }, (_, index) => sendRequest(index)))
+  }
+
+  async #dial(search: Search, addresses: readonly string[]): Promise<void> {
+    for (const address of addresses) search.tried.add(address)
+    if (!(await this.#init.dial(search.peer, addresses))) return
+    this.#failures.delete(search.peer)
+    search.isConnected = true
+    search.connected.resolve()
+  }
+
+  #findTrail({ peer, followsTrail }: LookupRequest, candidates: readonly string[]): string | undefined {
+    const next = followsTrail ? this.#init.trailTo(peer) : undefined
+    return candidates.find(each => each === next)
+  }
+
+  #pick(candidates: readonly string[]): string | undefined {
+    return candidates[Math.floor(this.#init.random() * candidates.length)]
+  }
+}

@@ -1,0 +1,83 @@
+// Runs the real lookup on a seeded random graph in memory. Each peer has 8 to 16 neighbours. The address books are as small as syncs
+// leave them: a peer knows its neighbours and their neighbours.
+
+import { AddressLookup } from '../../src/lookup/address-lookup.js'
+
+export interface Conditions {
+  /** The shares of the peers that have lost their trails, that run 0.4.0, and that invent addresses. */
+  readonly withoutTrail?: number
+  readonly old?: number
+  readonly lying?: number
+  /** `moved`: only its neighbours know the new address, and all other peers the old one. */
+  readonly target?: 'moved' | 'dead'
+}
+
+export type Graph = ReadonlyArray<readonly number[]>
+
+export function createRandom(seed: number): () => number {
+  return () => (seed = (seed * 48_271) % 2_147_483_647) / 2_147_483_647
+}
+
+export function createGraph(size: number, random: () => number): Graph {
+  const links = Array.from({ length: size }, (): number[] => [])
+  for (const [peer, own] of links.entries())
+    while (own.length < 8) {
+      const other = Math.floor(random() * size)
+      if (other === peer || own.includes(other) || links[other]!.length >= 16) continue
+      own.push(other)
+      links[other]!.push(peer)
+    }
+  return links
+}
+
+/** Gossips an announcement, which each peer forwards to four neighbours. Returns the first sender at each peer. */
+function layTrails(graph: Graph, target: number): Int32Array {
+  const trails = new Int32Array(graph.length).fill(-1)
+  const queue = [target]
+  for (const from of queue)
+    for (const to of graph[from]!.filter((_, index) => index % 2 === 0).slice(0, 4))
+      if (trails[to] === -1) {
+        trails[to] = from
+        queue.push(to)
+      }
+  return trails
+}
+
+/** Chooses a random target, and returns the network around it. */
+export function simulate(graph: Graph, random: () => number, conditions: Conditions) {
+  const pick = () => Math.floor(random() * graph.length)
+  const draw = (share = 0) => {
+    const drawn: Record<number, boolean> = {}
+    return (peer: number) => (drawn[peer] ??= random() < share)
+  }
+  const [lacksTrail, isOld, lies] = [draw(conditions.withoutTrail), draw(conditions.old), draw(conditions.lying)]
+  const target = pick()
+  const trails = layTrails(graph, target)
+  const hasMoved = conditions.target === 'moved'
+  const informed = new Set(graph[target]!.flatMap(each => [each, ...(hasMoved ? [] : graph[each]!)]))
+  const counts = { messages: 0, dials: 0 }
+  const clock = { nowMs: 0 }
+  const lookups: Record<number, AddressLookup> = {}
+  const at = (peer: number): AddressLookup =>
+    (lookups[peer] ??= new AddressLookup({
+      neighbours: () => graph[peer]!.filter(each => !isOld(each)).map(String),
+      trailTo: () => (lacksTrail(peer) ? undefined : String(trails[peer])),
+      addressesOf: () => (informed.has(peer) ? ['current'] : hasMoved ? ['outdated'] : []),
+      memberCount: () => graph.length,
+      async send(to, request) {
+        counts.messages++
+        return lies(Number(to)) ? [`invented ${random()}`] : at(Number(to)).answer(String(peer), request)
+      },
+      async dial(_, addresses) {
+        counts.dials++
+        return conditions.target !== 'dead' && addresses.includes('current')
+      },
+      monoMs: () => clock.nowMs,
+      random
+    }))
+  const pickCaller = (): number => {
+    const peer = pick()
+    return informed.has(peer) || peer === target ? pickCaller() : peer
+  }
+  return { target: String(target), counts, clock, at, pickCaller }
+}
