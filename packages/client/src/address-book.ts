@@ -1,9 +1,14 @@
+import { setNewest } from '@instar/core'
+
 const peersMax = 256
+const namedMax = 1024
 const addressesPerPeerMax = 8
 
 /** A bounded store of peer addresses, learned from tickets and from other peers. Addresses are unverified until the client connects. */
 export class AddressBook {
   readonly #book = new Map<string, string[]>()
+  /** The peers that calls have named, with the addresses from the caller or from a lookup. A full book must not keep them out. */
+  readonly #named = new Map<string, readonly string[]>()
   readonly #members = new Set<string>()
   /** The peers that each member has last named as revoked. */
   readonly #reports = new Map<string, readonly string[]>()
@@ -22,6 +27,12 @@ export class AddressBook {
       known.length = Math.min(known.length, addressesPerPeerMax)
     }
     return peer
+  }
+
+  /** Records that a call names a peer, and adds those of the addresses that are the peer's. */
+  name(peer: string, addresses: readonly string[]): void {
+    const all = new Set([...addresses.filter(each => peerOf(each) === peer), ...(this.#named.get(peer) ?? [])])
+    setNewest(this.#named, peer, [...all].slice(0, addressesPerPeerMax), namedMax)
   }
 
   /** Records that the ticket or a member has named this known peer as a member. */
@@ -46,12 +57,16 @@ export class AddressBook {
     this.#revoked = new Set([...accused].filter(isRevoked))
   }
 
+  isNamed(peer: string): boolean {
+    return this.#named.has(peer)
+  }
+
   isMember(peer: string): boolean {
     return this.#members.has(peer) && !this.#revoked.has(peer)
   }
 
   of(peer: string): readonly string[] {
-    return this.#book.get(peer) ?? []
+    return [...new Set([...(this.#named.get(peer) ?? []), ...(this.#book.get(peer) ?? [])])]
   }
 
   get peers(): readonly string[] {

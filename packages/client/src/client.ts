@@ -1,8 +1,17 @@
-import { assertNodeVersion, defined, CallError, InstarError, messageOf, instarVersion } from '@instar/core'
+import {
+  assertNodeVersion,
+  defined,
+  CallError,
+  InstarError,
+  messageOf,
+  instarVersion,
+  isLaterRelease
+} from '@instar/core'
 import {
   Caller,
   ChannelPool,
   greet,
+  locateMethod,
   offersSubscriptions,
   relayAddressOf,
   relayedAddress,
@@ -83,6 +92,8 @@ export interface KnownPeer {
 
 const connectionsMax = 32
 const guessesMax = 4
+/** The time limit of a lookup, and the pause before the next one for the same peer. */
+const lookups = { timeoutMs: 8000, pauseMs: 1000 }
 
 /**
  * Connects to a network and resolves when the first peer has answered. The client then connects to all known peers, up to 32.
@@ -112,8 +123,11 @@ export class Client {
     openSession
   }
   readonly #caller = new Caller(this.#callerInit)
+  /** Lookups do not count among the user's calls. */
+  readonly #locator = new Caller(this.#callerInit)
   readonly #watcher = new Watcher(this.#callerInit)
   readonly #reconnecting: NodeJS.Timeout
+  readonly #locating = new Set<string>()
   #hello: Hello
   #turn = 0
 
@@ -232,9 +246,14 @@ export class Client {
   }
 
   async #open(peer: string, signal: AbortSignal): Promise<Greeted> {
+    if (this.#book.of(peer).length === 0) await this.#maybeLocate(peer)
     const addresses = [...this.#book.of(peer), ...this.#throughRelays(peer)]
     if (addresses.length === 0) throw new InstarError('Unreachable', `no address of ${peer} is known`)
-    const { transport } = await this.#dialler.open(addresses, signal)
+    const { transport } = await this.#dialler.open(addresses, signal).catch((thrown: unknown) => {
+      // The peer may have moved. The retry uses the result.
+      if (this.#book.isNamed(peer)) void this.#maybeLocate(peer)
+      throw thrown
+    })
     const greeted = await greet({
       transport,
       hello: this.#hello,
@@ -245,6 +264,24 @@ export class Client {
     })
     this.#learn(peer, greeted.hello)
     return greeted
+  }
+
+  /** Asks a random connected member for the addresses of a peer. Never rejects. */
+  async #maybeLocate(peer: string): Promise<void> {
+    const able = this.#pool
+      .peers()
+      .filter(each => this.#book.isMember(each) && !isLaterRelease('0.5.0', this.#pool.peek(each)?.hello.instar ?? ''))
+    const asked = able[Math.floor(Math.random() * able.length)]
+    if (asked === undefined || this.#locating.has(peer)) return
+    this.#locating.add(peer)
+    try {
+      const call = { className: 'peer', version: 1, method: locateMethod, args: Buffer.from(peer) }
+      const result = await this.#locator.send(asked, { ...call, kind: 'query', remainingMs: lookups.timeoutMs })
+      this.#book.name(peer, new TextDecoder().decode(result).split('\n'))
+    } catch (thrown) {
+      this.#options.log?.debug({ peer, cause: messageOf(thrown) }, 'a peer cannot be looked up')
+    }
+    setTimeout(() => this.#locating.delete(peer), lookups.pauseMs).unref()
   }
 
   /** Guesses addresses of a peer from the relays that other peers use. A hello cannot list all peers, and a peer can change its relays. */
@@ -291,7 +328,9 @@ export class Client {
 
   /** Accepts a peer id or an address, and returns the peer id. */
   #peerOf(peerOrAddress: string): string {
-    return this.#book.learn(peerOrAddress) ?? peerOrAddress
+    const peer = this.#book.learn(peerOrAddress) ?? peerOrAddress
+    this.#book.name(peer, [peerOrAddress])
+    return peer
   }
 
   #createTransport(

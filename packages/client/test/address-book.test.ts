@@ -16,3 +16,12 @@ it('believes most of the other members about a revocation, and not the revoked p
   expect(membersAfter(liar, [], [liar])).toEqual([a, b])
   expect(membersAfter(a, [])).toEqual([a, b, liar])
 })
+
+it('a full book still takes the address of a peer that a call names, but not that of another peer', () => {
+  const book = new AddressBook()
+  const toAddress = (id: string) => `/ip4/127.0.0.1/tcp/1/p2p/${id}`
+  for (let i = 0; i < 300; i++) book.learn(toAddress(`${i}`.replaceAll('0', 'z').padEnd(52, 'a')))
+  const named = 'n'.repeat(52)
+  book.name(named, [toAddress('x'.repeat(52)), toAddress(named)])
+  expect([book.peers.length, book.of(named)]).toEqual([256, [toAddress(named)]])
+})

@@ -1,4 +1,5 @@
 export type { CallHeader } from './call/call-header.js'
+export { locateMethod } from './call/locate.js'
 export { Caller, type Call, type CallerInit, createRetryCounters, type RetryCounters } from './caller/caller.js'
 export type { CallHandler, Cancellation } from './channel/calls.js'
 export { Channel } from './channel/channel.js'

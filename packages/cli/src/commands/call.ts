@@ -193,7 +193,10 @@ async function readTicket(file: string, io: Io): Promise<string> {
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
   const ending = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
-  const fitting = client.peers().filter(({ peer, isMember }) => (isMember ? peer.endsWith(ending) : peer === ending))
+  // The client looks a whole id up, even if no hello has named it.
+  const fitting = /^\w{52}$/.test(ending)
+    ? [{ peer: ending }]
+    : client.peers().filter(({ peer, isMember }) => isMember && peer.endsWith(ending))
   // Each peer has its own state, so a call must not go to another peer unasked.
   const isOwn = options.peer === undefined && options.class === undefined
   for (const { peer } of isOwn ? fitting.slice(0, 1) : fitting) {

@@ -7,6 +7,7 @@ import {
   encodeHello,
   Libp2pTransport,
   greet,
+  locateMethod,
   rpcProtocol,
   type CallerLimits,
   type ChannelLimits,
@@ -42,6 +43,8 @@ export interface RpcInit
    * Returns the filter for the hellos of a private network. Undefined means that all may get the whole hello.
    */
   readonly helloFilter?: () => HelloFilter | undefined
+  /** Returns the addresses of a member for a client. Default: none. */
+  readonly locate?: (peer: string) => Promise<readonly string[]>
   readonly access: Pick<Access, 'guard'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: Hello) => void
@@ -189,6 +192,7 @@ export class Rpc {
           this.#init.refusals?.count('call', who.code, peer, who.message)
           return Promise.reject(who)
         }
+        if (header.method === locateMethod) return this.#locate(peer, theirs, body)
         if (isSubscriptionMethod(header.method)) return subscriptions.answer(who, header, body, cancellation)
         return this.router(who.caller, header, body, {
           from: who.kind,
@@ -223,6 +227,13 @@ export class Rpc {
     return (
       filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
     )
+  }
+
+  /** A caller gets addresses only if its hello would have some too. */
+  async #locate(caller: string, theirs: Hello, body: Uint8Array): Promise<Uint8Array> {
+    const mayKnow = this.#helloFor(caller, theirs).addresses !== undefined
+    const addresses = mayKnow ? await this.#init.locate?.(new TextDecoder().decode(body)) : undefined
+    return Buffer.from(addresses?.join('\n') ?? '')
   }
 
   #noteFaults(peer: string, { channel }: Greeted): void {

@@ -238,6 +238,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ho
       ...defined({ certificate: admission.own()?.text })
     }),
     helloFilter: () => (credentials.isOpen() ? undefined : filter),
+    locate: peer => parts.lookup.locate(peer),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
     servedBy: peer => engine.state.roster.get(peer)?.announcement.served,
