@@ -9,6 +9,7 @@ import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { createServer, type Server, type Socket } from 'node:net'
+import { setImmediate } from 'node:timers/promises'
 import { errorCodeOf, InstarError, maybeParseJson, messageOf, shortPeer, unlessMissing } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
 import type { Logger } from 'pino'
@@ -43,6 +44,7 @@ const fileSchema = z.strictObject({
 type Given = z.infer<typeof fileSchema>
 
 const attemptsMax = 100
+const openedAtOnce = 200
 /** The rest of the open files remains for the peer's connections and its store. */
 const openFilesShare = 0.75
 const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
@@ -87,8 +89,11 @@ export class MemberAddresses {
     const filesMax = this.#init.openFilesMax ?? (await findOpenFilesMax())
     const room = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
     if (missing.length > room) failures.push(tooFewFiles(wanted.length, filesEach, filesMax))
-    for (const to of missing.slice(0, room))
+    for (const [index, to] of missing.slice(0, room).entries()) {
+      // Listening does not yield to the event loop, so calls would wait for all addresses.
+      if (index > 0 && index % openedAtOnce === 0) await setImmediate()
       await this.#listenFor(to, given, taken).catch((thrown: unknown) => failures.push(thrown))
+    }
     try {
       if (missing.some(each => given.addresses[keyOf(each)] !== before.addresses[keyOf(each)])) await this.#store(given)
     } catch (thrown) {
