@@ -24,7 +24,14 @@ const limitSections = {
   Subscriptions: ['defaultWatchLimits'],
   'One channel of a caller': ['defaultChannelLimits'],
   HTTP: ['defaultHttpLimits', 'responseHeaderBytesMax'],
-  Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
+  Documents: [
+    'documentBytesMax',
+    'admissionPageEntriesMax',
+    'admissionPagesMax',
+    'descriptorBytesMax',
+    'announcementBytesMax',
+    'invitationLifeMaxMs'
+  ],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
   Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],
   'Known peers': ['admittedMax', 'strangersMax'],

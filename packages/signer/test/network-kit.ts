@@ -285,3 +285,14 @@ export const shuffled = (length: number) => {
     .tuple(fc.shuffledSubarray(indices, { minLength: length }), duplicates)
     .map(([order, again]) => [...order, ...again])
 }
+
+/** Creates distinct texts with the form and the length of peer ids. */
+export function createPeerIds(count: number, from = 0): string[] {
+  return Array.from(
+    { length: count },
+    (_, i) =>
+      `12D3KooW${String(from + i)
+        .padStart(44, '0')
+        .replaceAll('0', 'z')}`
+  )
+}

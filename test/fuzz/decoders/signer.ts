@@ -25,6 +25,7 @@ import {
 import { composeHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { encodeKeyFile, parseKeyFile, type PrivatePart } from '../../../packages/signer/dist/keys/key-file.js'
 import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
+import { createPage, readPage } from '../../../packages/signer/dist/metadata/admission-page.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
 import { canonicalHash, flawOfValues } from '../../../packages/signer/dist/metadata/canonical.js'
 import { parseShape } from '../../../packages/signer/dist/metadata/document.js'
@@ -79,9 +80,23 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
       decode: parseProposal,
       mayThrow: isBadInput
     },
+    pageDecoder(state),
     ...admissionDecoders(net),
     ...keyDecoders(isBadInput)
   ]
+}
+
+function pageDecoder(state: TrustState): Decoder {
+  return {
+    name: 'page of the admission document',
+    covers: ['signer:readPage', 'signer:judgePage'],
+    seeds: [createPage(['a'.repeat(32), { peer: 'A'.repeat(52), upToEpoch: 3 }], ['b'.repeat(64)]).bytes],
+    decode: bytes => {
+      trust(state, bytes, nowMs)
+      const shape = parseShape(bytes)
+      return shape.verdict === 'accept' ? readPage(bytes, shape.value) : shape
+    }
+  }
 }
 
 /** Calls every function that derives data from the trust state. None of them may throw, whichever documents were accepted. */

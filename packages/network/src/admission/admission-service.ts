@@ -12,6 +12,7 @@ import {
   admissionOf,
   confirmCertificate,
   isPeerRevoked,
+  missingPages,
   parseCertificate,
   parseInvitation,
   sameAdmission,
@@ -46,6 +47,8 @@ interface AdmissionCallbacks {
   readonly onLapseChange?: (lapsesAtMs: number) => void
   /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
+  /** Picks a live member whose release reads the pages of the admission document. The neighbours may all be too old to pass them on. */
+  readonly pickPageSource?: () => string | undefined
 }
 
 interface SubmittedCertificate {
@@ -60,7 +63,7 @@ interface SubmittedCertificate {
   readonly outcome: 'kept' | 'handedOver' | 'waits'
 }
 
-/** How often the service rechecks this peer's certificates and dials one peer that should get or confirm a certificate. */
+/** How often the service rechecks this peer's certificates and dials one peer that should get or confirm a certificate, or may have a missing page. */
 const checkEveryMs = 60_000
 
 /**
@@ -235,7 +238,7 @@ export class AdmissionService {
     if (same) return
     const { revoked, excluded, groups } = admissionOf(state)
     this.#init.log.info(
-      { revoked: revoked.size, excluded: [...excluded.keys()], groups: groups.size },
+      { revoked: revoked.size, excluded: excluded.size, groups: groups.size },
       'the admission document has changed'
     )
     const judge = async (): Promise<void> => {
@@ -251,12 +254,14 @@ export class AdmissionService {
   #check(): void {
     this.#checkOwn()
     const waiting = [...this.#mailbox.peers(), ...this.#witnesses()]
+    const source = missingPages(this.#trusted).length > 0 ? this.#connected.pickPageSource?.() : undefined
+    if (source !== undefined) waiting.push(source)
     const peer = waiting[this.#dialled++ % Math.max(1, waiting.length)]
     if (peer === undefined) return
     this.#connected
       .reach(peer)
       .catch((thrown: unknown) =>
-        this.#init.log.debug({ err: thrown, peer }, 'a peer that should get a certificate still cannot be reached')
+        this.#init.log.debug({ err: thrown, peer }, 'a peer still cannot be reached for a certificate or a page')
       )
   }
 

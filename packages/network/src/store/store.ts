@@ -4,7 +4,7 @@ import { type Change, ReopeningDatabase } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
 import { damaged, decodeRecord, encodeRecord, damagedFile } from './stored-record.js'
 
-/** One trusted document: TUF metadata or a descriptor. */
+/** One trusted document: TUF metadata, a descriptor, or a page of the admission document. */
 interface StoredDocument {
   readonly hash: string
   readonly role: string
@@ -50,6 +50,8 @@ export interface KnownPeer {
 type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonly string[] }
 
 const trustedSetKey = 'set'
+/** Pages have their own list, because Instar 0.4.0 does not start if the trusted set has a document that it cannot read (§16). */
+const pagesKey = 'pages'
 const knownPeersKey = 'all'
 const auditHeadKey = 'audit-head'
 
@@ -85,7 +87,7 @@ export class Store {
     const set = await this.#get('trust', trustedSetKey)
     if (set === undefined) return undefined
     const { documents, ...fields } = set.fields as unknown as TrustedSet
-    const read = documents.map(async hash => {
+    const read = [...documents, ...(await this.#listPages())].map(async hash => {
       const document = await this.#get('trust', hash)
       // Check that every listed document exists, because LevelDB can silently lose records if its log is damaged.
       if (document === undefined) throw damaged(this.#path, `trust document ${hash}`, 'it is missing')
@@ -107,14 +109,19 @@ export class Store {
     await onDisk(this.#path, () => this.#db.recover())
     const before = await this.#get('trust', trustedSetKey)
     const fieldsBefore = before?.fields as TrustedSet | undefined
-    const leaving = new Set(fieldsBefore?.documents)
+    const pagesBefore = await this.#listPages()
+    const leaving = new Set([...(fieldsBefore?.documents ?? []), ...pagesBefore])
     const changes: Change[] = []
     for (const { hash, bytes, ...fields } of documents) {
       if (!leaving.delete(hash)) changes.push([keyIn('trust', hash), encodeRecord(hash, fields, bytes)])
     }
     for (const hash of leaving) changes.push([keyIn('trust', hash), undefined])
     const set = (fieldsBefore?.set ?? 0) + 1
-    const trusted: TrustedSet = { documents: documents.map(each => each.hash), version, chainId, set }
+    const pages = documents.filter(each => each.role === 'admission-page').map(each => each.hash)
+    if (pages.length + pagesBefore.length > 0)
+      changes.push([keyIn('trust', pagesKey), encodeRecord(pagesKey, { pages }, new Uint8Array())])
+    const others = documents.map(each => each.hash).filter(hash => !pages.includes(hash))
+    const trusted: TrustedSet = { documents: others, version, chainId, set }
     const record = encodeRecord(trustedSetKey, { ...trusted }, new Uint8Array())
     changes.push([keyIn('trust', trustedSetKey), record])
     await onDisk(this.#path, () => this.#db.write(changes, { sync: true }))
@@ -201,6 +208,10 @@ export class Store {
 
   async close(): Promise<void> {
     await this.#db.close()
+  }
+
+  async #listPages(): Promise<readonly string[]> {
+    return ((await this.#get('trust', pagesKey))?.fields['pages'] as string[] | undefined) ?? []
   }
 
   async #get(table: Table, key: string) {

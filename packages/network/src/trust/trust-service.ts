@@ -188,7 +188,8 @@ export class TrustService {
     const documents = stored.documents.map(each => each.bytes)
     this.#trusted = restoreTrust(this.#init.network, documents)
     const kept = new Set(documentsOf(this.#trusted).map(({ info }) => info.hash))
-    const dropped = stored.documents.find(each => !kept.has(each.hash))
+    // Instar 0.4.0 may have replaced the admission document meanwhile, and left its pages behind.
+    const dropped = stored.documents.find(each => !kept.has(each.hash) && each.role !== 'admission-page')
     if (dropped !== undefined)
       throw damagedTrust(`${dropped.role} ${dropped.version} does not verify any more`, {
         role: dropped.role,

@@ -1,11 +1,12 @@
 import { InstarError } from '@instar/core'
 import { canonicalBytes, field, hashOf, positiveInteger, type JsonObject } from '../metadata/canonical.js'
-import { documentBytesMax, isDelegated, parseExpires } from '../metadata/document.js'
+import { bodyBytesMax, isDelegated, parseExpires } from '../metadata/document.js'
 import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
 import { firstNumber, numberLimit } from '../metadata/numbers.js'
 import { delegatorOf } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
 import { toExpires } from './bodies.js'
+import { linkBytesMax } from './kinds/admission-layout.js'
 import { kinds, type Proposal, type ProposalChanges, type ProposalKind, type ProposalOf } from './proposal.js'
 import { baseOf, lastNumberOf, registerOf, type ProposedRole } from './register.js'
 
@@ -91,9 +92,6 @@ export function numberOf({ body }: Proposal): number {
   return positiveInteger(field(body, 'version')) ?? 0
 }
 
-/** Bytes reserved in a document for 16 signatures and their key ids. */
-const signaturesBytesMax = 4096
-
 /**
  * Refuses a malformed or oversized document before it is signed. A signed document cannot be corrected, because a key never signs two
  * documents with the same number.
@@ -105,7 +103,7 @@ export function assertReadable(role: ProposedRole, body: JsonObject): void {
       `Peers would refuse the ${role} document, because its expiry is not a time: create the proposal again.`
     )
   const { byteLength } = canonicalBytes(body)
-  const limit = documentBytesMax[role] - signaturesBytesMax
+  const limit = bodyBytesMax(role) + (role === 'admission' ? linkBytesMax : 0)
   if (byteLength <= limit) return
   throw new InstarError(
     'BadInput',

@@ -7,10 +7,12 @@ import type { Expiry } from '../metadata/expiry.js'
 import { verifies } from '../metadata/public-key.js'
 import type { Delegator } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'
+import { missingPages } from '../trust/admission-pages.js'
 import { delegatorOf } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
 import { trust } from '../trust/trust.js'
 import { signBody, sortSignatures } from './bodies.js'
+import { rebuildPages } from './kinds/admission.js'
 import { adopt, assertAuthorized, snapshotNumbersOf, refreshTimestamp, type OnlineKeys } from './online.js'
 import type { Proposal, ProposalOf } from './proposal.js'
 import { assertReadable, bodyHashOf, bodyOf, numberOf, rebuiltBody, roleOf } from './propose.js'
@@ -96,6 +98,11 @@ export function assertFits(proposal: Proposal, trusted: TrustState): void {
     )
   }
   if (canonicalHash(rebuiltBody(proposal, trusted)) !== bodyHashOf(proposal)) {
+    if (role === 'admission' && missingPages(trusted).length > 0)
+      throw new InstarError(
+        'NotTrusted',
+        'This peer lacks a page of the admission document, so it cannot check the proposal: use another peer.'
+      )
     throw new InstarError(
       'BadInput',
       `The proposal changes more in the ${role} document than it shows: do not sign it.`,
@@ -198,8 +205,10 @@ export async function finishProposals(
   let state = trusted
   for (const proposal of proposals) {
     const document = finishedDocument(proposal, state)
-    documents.push(document)
+    const pages = proposal.kind === 'admission' ? rebuildPages(state, proposal.change, proposal.body).newPages : []
+    documents.push(document, ...pages.map(each => each.bytes))
     if (!isPublished(proposal, state)) state = adopt(state, document, nowMs)
+    for (const { bytes } of pages) state = trust(state, bytes, nowMs).state
   }
   // A snapshot must list a targets, a halt and an admission document. If any of the three is missing after a key rotation, skip the
   // snapshot until the missing document is signed.

@@ -5,9 +5,11 @@ import { digest, parseValue, readDelegatedValues } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
+/** The serial number of a certificate or an invitation. */
+export const serialText = z.string().regex(/^[0-9a-f]{32}$/)
 const revokedValue = z.strictObject({
   format: z.literal(1),
-  serials: z.array(z.string().regex(/^[0-9a-f]{32}$/)).refine(isAscending, 'not in ascending order')
+  serials: z.array(serialText).refine(isAscending, 'not in ascending order')
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdText,
@@ -67,6 +69,39 @@ export interface AdmissionMetadata {
   readonly groups: ReadonlyMap<string, GroupConfiguration>
   /** The members that may read details: the shared output of other members, and their names in a private network. */
   readonly support: ReadonlySet<string>
+  /** Present if some revocations or gone members lie in pages. */
+  readonly links?: readonly PageLink[]
+}
+
+/** The rules of a peer that has no admission document. */
+export const emptyAdmission: AdmissionMetadata = Object.freeze({
+  revoked: new Set<string>(),
+  excluded: new Map<string, never>(),
+  tokens: new Map<string, never>(),
+  groups: new Map<string, never>(),
+  support: new Set<string>()
+})
+
+/** The hash of the first page, and whether any page contains a revocation. */
+interface PageLink {
+  readonly hash: string
+  readonly hasRevocations: boolean
+}
+
+const linkText = /^([GR])([z1-9a-f]{64})seePages$/
+
+/**
+ * Writes a link as a gone member with an id that no key has. A command of 0.4.0 copies such an entry into the next document. It would drop
+ * a field of `signed.instar`, and with it all revocations in the pages (§16). Base 58 has no 0, so z takes its place.
+ */
+export function toLinkEntry({ hash, hasRevocations }: PageLink): Exclusion {
+  return { peer: `${hasRevocations ? 'R' : 'G'}${hash.replaceAll('0', 'z')}seePages`, upToEpoch: 1 }
+}
+
+/** Returns the link that an entry stands for, or undefined for a real peer. */
+export function fromLinkEntry({ peer }: Exclusion): PageLink | undefined {
+  const [, kind, hash] = linkText.exec(peer) ?? []
+  return hash === undefined ? undefined : { hash: hash.replaceAll('z', '0'), hasRevocations: kind === 'R' }
 }
 
 export const revokedPath = 'admission/revoked'
@@ -84,18 +119,17 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
   const revoked = values.get(revokedPath)
   const tokens = values.get(tokensPath)
   const excluded = values.get(excludedPath)
+  const entries = excluded === undefined ? [] : parseValue(excludedValue, excludedPath, excluded).peers
+  const links = entries.flatMap(each => fromLinkEntry(each) ?? [])
   return {
     revoked: new Set(revoked === undefined ? [] : parseValue(revokedValue, revokedPath, revoked).serials),
-    excluded: new Map(
-      excluded === undefined
-        ? []
-        : parseValue(excludedValue, excludedPath, excluded).peers.map(each => [each.peer, each] as const)
-    ),
+    excluded: new Map(entries.filter(each => fromLinkEntry(each) === undefined).map(each => [each.peer, each])),
     tokens: new Map(
       tokens && parseValue(tokensValue, tokensPath, tokens).tokens.map(each => [each.name, each] as const)
     ),
     groups: readGroups(values),
-    support: readSupport(signed)
+    support: readSupport(signed),
+    ...(links.length > 0 && { links })
   }
 }
 

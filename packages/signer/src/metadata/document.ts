@@ -38,6 +38,11 @@ export const documentBytesMax: Readonly<Record<MetadataRole, number>> = {
 }
 export const signaturesMax = 16
 
+/** Returns the maximum size of a document's body. The rest is reserved for 16 signatures and their key ids. */
+export function bodyBytesMax(role: MetadataRole): number {
+  return documentBytesMax[role] - 4096
+}
+
 /** Parser limits for the largest targets document: 256 KiB holds about 2,200 upgrades of 9 JSON items each. */
 const limits = { bytesMax: documentBytesMax.targets, depthMax: 10, itemsMax: 24_000 }
 

@@ -2,6 +2,7 @@ import { canonicalise, isDelegated, parseEnvelope, parseShape, type Held } from 
 import { verifyThreshold } from '../metadata/role-keys.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
 import { emptyTrust, type DocumentInfo, type TrustState } from './state.js'
+import { describePage, heldPages, restorePages } from './admission-pages.js'
 import { restoreDescriptor } from './descriptors.js'
 import { withDocument } from './registers.js'
 import { candidatesOf, evidenceOf, settle } from './settle.js'
@@ -27,6 +28,7 @@ export function documentsOf(state: TrustState): readonly TrustedDocument[] {
     ...lapsed.targets.map(toLapsed),
     ...[...halts, ...admissions].map(toTrusted),
     ...[...lapsed.halts, ...lapsed.admissions].map(toLapsed),
+    ...heldPages(state).map(page => ({ info: describePage(state, page), bytes: page.bytes })),
     ...[...snapshots, ...timestamps].map(toTrusted),
     ...[...state.descriptors.values()]
       .sort((a, b) => a.version - b.version)
@@ -71,7 +73,7 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
     if (lapsed === undefined) refused.push(document)
     else state = lapsed
   }
-  return refused.reduce(restoreDescriptor, state)
+  return refused.reduce(restoreDescriptor, restorePages(state, refused))
 }
 
 /**

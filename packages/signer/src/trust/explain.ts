@@ -3,6 +3,7 @@ import { short } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
 import { toleranceOf } from '../metadata/tolerance.js'
+import { lacksRevocations, missingPages } from './admission-pages.js'
 import { haltsOf } from './halt-register.js'
 import {
   admissionOf,
@@ -27,9 +28,8 @@ export function explainTrust(state: TrustState, nowMs: number): readonly string[
   lines.push(...topLevelRoles.map(role => keysLine(state, role)))
   lines.push(registerLine('targets revision', 'targets', state, nowMs), ...delegatedLines(state, nowMs))
   const until = freshUntilMs(state)
-  lines.push(
-    until === 0 ? 'not fresh: no timestamp covers the documents held here' : `trust is ${freshness(until, nowMs)}`
-  )
+  const lack = lacksRevocations(state) ? 'revocations are missing' : 'no timestamp covers the documents held here'
+  lines.push(until === 0 ? `not fresh: ${lack}` : `trust is ${freshness(until, nowMs)}`)
   return [...lines, ...versionLines(state), ...forkLines(state), ...decisionLines(state), ...haltLines(state)]
 }
 
@@ -63,15 +63,23 @@ function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
   ]
 }
 
+const excludedShownMax = 50
+
 function admissionLines(state: TrustState): readonly string[] {
   const { revoked, excluded, groups, support } = admissionOf(state)
   return [
     ...(revoked.size === 0 ? [] : [`${plural(revoked.size, 'certificate')} revoked`]),
-    ...[...excluded.values()].map(({ peer, upToEpoch }) =>
-      upToEpoch === undefined
-        ? `peer ${peer} is revoked`
-        : `peer ${peer} was declared gone: it is ignored until it restarts (last start: ${upToEpoch})`
-    ),
+    ...[...excluded.values()]
+      .slice(0, excludedShownMax)
+      .map(({ peer, upToEpoch }) =>
+        upToEpoch === undefined
+          ? `peer ${peer} is revoked`
+          : `peer ${peer} was declared gone: it is ignored until it restarts (last start: ${upToEpoch})`
+      ),
+    ...(excluded.size > excludedShownMax
+      ? [`${excluded.size} peers are revoked or gone in total: --json lists them`]
+      : []),
+    ...missingPages(state).map(hash => `admission page ${hash} is not here`),
     ...[...support].map(peer => `peer ${peer} is a support member`),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>

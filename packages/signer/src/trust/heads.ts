@@ -4,8 +4,9 @@ import { canonicalHash } from '../metadata/canonical.js'
 import type { Document, Held } from '../metadata/document.js'
 import { latestExpiryMs } from '../metadata/expiry.js'
 import { digest } from '../metadata/target-entry.js'
+import { missingPages, unpagedAdmission } from './admission-pages.js'
 import { activeOf, registerRoles } from './online-registers.js'
-import { freshUntilMs, trustedUpgrades } from './reading.js'
+import { coveredUntilMs, trustedUpgrades } from './reading.js'
 import { evidenceOf } from './settle.js'
 import type { TrustState } from './state.js'
 
@@ -14,6 +15,9 @@ const head = z.strictObject({
   /** sha-256 of the canonical `signed` body. Copies of a document with different signatures have the same hash. */
   hash: digest
 })
+
+/** So many pages fill one response of a sync. */
+const askedPagesMax = 8
 
 /** Ignore unknown fields, because a later release may add some (§16). */
 const headsSchema = z.object({
@@ -31,7 +35,9 @@ const headsSchema = z.object({
   /** The number of descriptors that the peer has, counted from version 1 up to the first gap. */
   descriptors: z.int().min(0).max(1_000_000),
   /** One hash over all documents that the peer keeps as evidence of mistakes and attacks. Absent if there are none. */
-  evidence: digest.optional()
+  evidence: digest.optional(),
+  /** The first pages of the admission document that the peer lacks. Absent if the document has no pages, and before Instar 0.5.0. */
+  missingPages: z.array(digest).max(askedPagesMax).optional()
 })
 
 /** A summary of the trust documents that a peer holds: a few hundred bytes of JSON, sent in hello and gossip messages. */
@@ -50,9 +56,10 @@ export function headsOf(state: TrustState): Heads {
       halt: headOf(activeOf(state, 'halt')),
       admission: headOf(activeOf(state, 'admission')),
       snapshot: headOf(state.snapshot),
-      timestamp: headOf(state.timestamp ?? state.timestampAhead)
+      timestamp: headOf(state.timestamp ?? state.timestampAhead),
+      missingPages: state.paged?.missing.slice(0, askedPagesMax)
     }),
-    freshUntilMs: freshUntilMs(state),
+    freshUntilMs: coveredUntilMs(state),
     descriptors: trustedUpgrades(state).length,
     ...evidenceHead(state)
   }
@@ -88,8 +95,8 @@ export function parseHeads(value: unknown): Verdict<Heads> {
 
 /**
  * Returns the documents that another peer lacks, according to the summary that it sent. They are in the order in which `trust` accepts
- * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, descriptors. The list can be long, so the caller sends it in
- * several answers.
+ * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can be long, so the caller sends it
+ * in several answers.
  */
 export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
@@ -112,13 +119,15 @@ export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: num
   const isMistaken = credible(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
   if (snapshot !== undefined && isAhead(snapshot, rotates || isMistaken ? undefined : heads.snapshot))
     ahead.push(snapshot)
-  const fresher = credible(freshUntilMs(state), nowMs) > credible(heads.freshUntilMs, nowMs)
+  const fresher = credible(coveredUntilMs(state), nowMs) > credible(heads.freshUntilMs, nowMs)
   for (const each of [timestamp, timestampAhead]) {
     if (each === undefined || each.bodyHash === heads.timestamp?.hash) continue
     if (rotates || fresher || isAhead(each, heads.timestamp)) ahead.push(each)
   }
   const descriptors = trustedUpgrades(state).slice(heads.descriptors)
-  return [...ahead.map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
+  // Send pages only on request, because Instar 0.4.0 bans the sender of a page.
+  const pages = state.paged?.listed.filter(each => heads.missingPages?.includes(each.hash)) ?? []
+  return [...[...ahead, ...pages].map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
 }
 
 /**
@@ -151,6 +160,19 @@ export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolea
     behind('snapshot') ||
     credible(heads.freshUntilMs, nowMs) > credible(mine.freshUntilMs, nowMs) ||
     heads.descriptors > mine.descriptors ||
+    hasMissingPage(state, heads) ||
     (heads.evidence !== undefined && heads.evidence !== mine.evidence)
+  )
+}
+
+/** Whether the other peer seems to have a page that this peer lacks. Without the first page, it cannot know which others it lacks. */
+function hasMissingPage(state: TrustState, { admission, missingPages: theirs }: Heads): boolean {
+  if (theirs === undefined || admission?.hash !== activeOf(state, 'admission')?.bodyHash) return false
+  const { links = [] } = unpagedAdmission(state)
+  return (
+    links.some(({ hash }) => !theirs.includes(hash)) &&
+    missingPages(state)
+      .slice(0, askedPagesMax)
+      .some(hash => !theirs.includes(hash))
   )
 }

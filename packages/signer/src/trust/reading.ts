@@ -1,8 +1,9 @@
 import { parseDescriptorOrOutline } from '@instar/core'
-import type { AdmissionMetadata } from '../metadata/admission.js'
+import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import type { PublicKey } from '../metadata/public-key.js'
 import { privateRoot, type Decision } from '../metadata/root.js'
+import { lacksRevocations, unpagedAdmission } from './admission-pages.js'
 import { matchesSnapshot } from './online-registers.js'
 import { delegatorOf } from './settle.js'
 import type { Fork, HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
@@ -72,9 +73,14 @@ function isOnline(role: MetadataRole): boolean {
 
 /**
  * Returns when the first of the peer's trust documents expires, in wall-clock milliseconds since 1970 (§5). Returns 0 if no timestamp
- * covers the documents. After that time no new upgrade starts, but trusted versions stay trusted.
+ * covers the documents, or if revocations are missing. After that time no new upgrade starts, but trusted versions stay trusted.
  */
 export function freshUntilMs(state: TrustState): number {
+  return lacksRevocations(state) ? 0 : coveredUntilMs(state)
+}
+
+/** Like {@link freshUntilMs}, but ignores missing pages. Peers compare this time to find the newer timestamp. */
+export function coveredUntilMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state
   const root = roots.at(-1)
   if (root === undefined || targets === undefined || snapshot === undefined || timestamp === undefined) return 0
@@ -140,34 +146,24 @@ export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision
   return named.decisions
 }
 
-const emptyAdmission: AdmissionMetadata = Object.freeze({
-  revoked: new Set<string>(),
-  excluded: new Map<string, never>(),
-  tokens: new Map<string, never>(),
-  groups: new Map<string, never>(),
-  support: new Set<string>()
-})
-
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
  * The tokens and support members of such a document are not valid, because a thief of the old keys may have added them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
   const { tokens, support } = emptyAdmission
-  return state.admission?.model ?? { ...latestAdmission(state), tokens, support }
+  return state.admission === undefined ? { ...latestAdmission(state), tokens, support } : latestAdmission(state)
 }
 
-/**
- * Returns the content of the newest admission document, even if a key rotation invalidated it. The next admission document builds on this
- * content.
- */
-export function latestAdmission({ admission, lapsed }: TrustState): AdmissionMetadata {
-  return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
+/** Returns the content of the newest admission document and its pages, even if a key rotation invalidated it. */
+export function latestAdmission(state: TrustState): AdmissionMetadata {
+  return state.paged?.rules ?? unpagedAdmission(state)
 }
 
 /** Whether both trust states admit the same peers. */
 export function sameAdmission(a: TrustState, b: TrustState): boolean {
-  if (a.admission !== b.admission || a.lapsed.admissions[0] !== b.lapsed.admissions[0]) return false
+  if (a.admission !== b.admission || a.paged !== b.paged || a.lapsed.admissions[0] !== b.lapsed.admissions[0])
+    return false
   return a.targets === b.targets || admissionRoleJson(a) === admissionRoleJson(b)
 }
 

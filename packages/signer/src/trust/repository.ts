@@ -3,6 +3,7 @@ import { canonicalBytes, hashOf, type JsonObject } from '../metadata/canonical.j
 import { delegatedRoles } from '../metadata/document.js'
 import { readDelegatedValues } from '../metadata/target-entry.js'
 import { upgradePath } from '../metadata/targets.js'
+import { missingPages } from './admission-pages.js'
 import { freshUntilMs } from './reading.js'
 import type { TrustState } from './state.js'
 
@@ -38,6 +39,7 @@ export function repositoryOf(state: TrustState, nowMs: number): Verdict<Reposito
   for (const role of delegatedRoles) {
     for (const [path, bytes] of valuesOf(state[role]?.signed)) setTarget(constant, path, bytes)
   }
+  for (const { bytes } of state.paged?.listed ?? []) setTarget(constant, 'admission/page', bytes)
   for (const root of state.roots) constant.set(`metadata/${root.version}.root.json`, root.bytes)
   return accept({ constant, timestamp: timestamp.bytes, freshUntilMs: freshUntilMs(state) })
 }
@@ -50,6 +52,7 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (unsigned !== undefined) {
     return `a key rotation has invalidated the ${unsigned} document, and the new keys have to sign the next one first (instar network renew --role ${unsigned})`
   }
+  if (missingPages(state).length > 0) return 'a page of the admission document is not here'
   const until = freshUntilMs(state)
   if (until === 0) {
     return 'documents are newer than the newest snapshot; a peer with online keys will write one that names them'

@@ -4,6 +4,7 @@ import type { HaltMetadata } from '../metadata/halt.js'
 import { verifyThreshold, type Delegator } from '../metadata/role-keys.js'
 import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { Delegations, TargetsMetadata } from '../metadata/targets.js'
+import { settlePages } from './admission-pages.js'
 import { settleHalts } from './halt-register.js'
 import { listUpgrades } from './list-upgrades.js'
 import { settleOnline } from './online-registers.js'
@@ -49,7 +50,7 @@ export function settle(state: TrustState, candidates: Candidates): TrustState {
     register.targets !== state.targets ||
     !sameList(register.targetsEvidence, state.targetsEvidence) ||
     decisions !== state.named.decisions
-  return Object.freeze({
+  return settlePages(state, {
     ...state,
     ...registers,
     ...settleOnline(registers, candidates.snapshots, candidates.timestamps),

@@ -1,3 +1,4 @@
+import type { AdmissionPage } from '../metadata/admission-page.js'
 import type { AdmissionMetadata } from '../metadata/admission.js'
 import type { HaltMetadata } from '../metadata/halt.js'
 import type { Decision, RootMetadata } from '../metadata/root.js'
@@ -30,6 +31,8 @@ export interface TrustState {
   readonly admission: Held<AdmissionMetadata> | undefined
   /** A conflicting admission document with the same number as `admission`, if any, kept as evidence. */
   readonly admissionEvidence: readonly Held<AdmissionMetadata>[]
+  /** The pages of the newest admission document, valid or lapsed. Undefined if that document has none. */
+  readonly paged: PagedAdmission | undefined
   readonly snapshot: Held<SnapshotMetadata> | undefined
   /** The timestamp document that refers to `snapshot`. */
   readonly timestamp: Held<TimestampMetadata> | undefined
@@ -60,6 +63,17 @@ export interface Lapsed {
   readonly targets: readonly Held<TargetsMetadata>[]
   readonly halts: readonly Held<HaltMetadata>[]
   readonly admissions: readonly Held<AdmissionMetadata>[]
+}
+
+/** An admission document, joined with its pages (§5). */
+export interface PagedAdmission {
+  /** The document's pages that have arrived, in the order in which a peer accepts them. */
+  readonly listed: readonly AdmissionPage[]
+  readonly missing: readonly string[]
+  /** The pages of earlier documents. They stay in force while a page is missing, and are never sent. */
+  readonly earlier: readonly AdmissionPage[]
+  /** The content of the document and of all these pages. */
+  readonly rules: AdmissionMetadata
 }
 
 export interface HeldDescriptor {
@@ -118,7 +132,7 @@ export type TrustFact =
   | { readonly fact: 'admissionChanged' }
 
 /** The kinds of documents that peers exchange. */
-export type DocumentRole = MetadataRole | 'descriptor'
+export type DocumentRole = MetadataRole | 'descriptor' | 'admission-page'
 
 /** Identifies one trust document. */
 export interface DocumentInfo {
@@ -160,6 +174,7 @@ export function emptyTrust(network: string): TrustState {
     haltEvidence: [],
     admission: undefined,
     admissionEvidence: [],
+    paged: undefined,
     snapshot: undefined,
     timestamp: undefined,
     timestampAhead: undefined,

@@ -1,7 +1,9 @@
 import { accept, ignore, type Verdict } from '@instar/core'
+import { isPage } from '../metadata/admission-page.js'
 import { field, hashOf } from '../metadata/canonical.js'
 import { canonicalise, documentBytesMax, parseEnvelope, parseShape, type Document } from '../metadata/document.js'
 import { claimedSignatures } from '../metadata/role-keys.js'
+import { judgePage } from './admission-pages.js'
 import { judgeDescriptor } from './descriptors.js'
 import { factsBetween } from './facts.js'
 import { judgeRegister } from './registers.js'
@@ -39,6 +41,7 @@ function judge(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Jud
   if (isHeld(state, bytes)) return ignore('Known', 'this document is here already')
   const shape = parseShape(bytes)
   if (shape.verdict !== 'accept') return shape
+  if (isPage(shape.value)) return judgePage(state, bytes, shape.value)
   if (field(shape.value, 'signed') === undefined) return judgeDescriptor(state, bytes, shape.value)
   const envelope = parseEnvelope(shape.value, bytes.byteLength)
   if (envelope.verdict !== 'accept') return envelope

@@ -1,32 +1,38 @@
 import { isDeepStrictEqual } from 'node:util'
-import {
-  defined,
-  groupsPerPeerMax,
-  InstarError,
-  peerIdText,
-  plural,
-  scopeWords,
-  tokenSchema,
-  type Token
-} from '@instar/core'
+import { groupsPerPeerMax, InstarError, peerIdText, plural, scopeWords, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
+import { isRevocation, toExclusionJson, type AdmissionPage } from '../../metadata/admission-page.js'
 import {
   excludedPath,
   exclusionSchema,
+  fromLinkEntry,
   groupConfigurationSchema,
   groupPath,
   readAdmission,
   revokedPath,
+  serialText,
   tokensPath,
+  type AdmissionMetadata,
   type Exclusion,
   type GroupConfiguration
 } from '../../metadata/admission.js'
 import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
+import { digest } from '../../metadata/target-entry.js'
 import { listOf } from '../../text.js'
+import {
+  hasPagedRevocations,
+  includesRemoval,
+  joinPages,
+  listedAdmission,
+  listRemovals,
+  missingPages,
+  unpagedAdmission
+} from '../../trust/admission-pages.js'
 import { admissionOf, latestAdmission } from '../../trust/reading.js'
 import type { TrustState } from '../../trust/state.js'
 import { delegatedBody, withSupport } from '../bodies.js'
 import { cannotPropose, missingBaseWarning, type BodyRules, type Frame } from '../register.js'
+import { layOutAdmission, type AdmissionLayout } from './admission-layout.js'
 
 /**
  * A change to the admission document, which defines which peers are admitted. Omitted fields keep their values, so an empty change only
@@ -35,16 +41,18 @@ import { cannotPropose, missingBaseWarning, type BodyRules, type Frame } from '.
 export type AdmissionChange = { readonly [Field in keyof Parsed]: Readonly<Parsed[Field]> }
 type Parsed = z.infer<typeof changeSchema>
 
-const serials = z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(2000)
+const serials = z.array(serialText)
 const changeSchema = z.strictObject({
   /** Serial numbers of certificates and invitations to revoke. */
   revoke: serials.exactOptional(),
   /** Revoked serial numbers to remove from the list. */
   forget: serials.exactOptional(),
   /** Peers to exclude, either permanently or until they restart. A new exclusion replaces any earlier exclusion of the same peer. */
-  exclude: z.array(exclusionSchema).max(2000).exactOptional(),
+  exclude: z.array(exclusionSchema).exactOptional(),
   /** Ids of peers whose exclusion ends. */
-  readmit: z.array(z.string()).max(2000).exactOptional(),
+  readmit: z.array(z.string()).exactOptional(),
+  /** Hashes of missing pages to give up, with all that they contain. */
+  forgetPages: z.array(digest).exactOptional(),
   /** Tokens to add. Each replaces an earlier token with the same name. */
   tokens: z.array(tokenSchema).max(256).exactOptional(),
   /** Names of tokens to revoke. */
@@ -59,7 +67,7 @@ const changeSchema = z.strictObject({
 
 export const admissionKind: BodyRules<AdmissionChange> = {
   role: 'admission',
-  next: nextAdmission,
+  next: (trusted, change, frame) => nextAdmission(trusted, change, frame).body,
   describe: describeAdmission,
   parse: value => changeSchema.parse(value),
   rebase: (change, trusted) =>
@@ -82,14 +90,14 @@ export function nextGroup(
   }
 }
 
-function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, expires }: Frame): JsonObject {
-  const { revoked, excluded, groups, support } = latestAdmission(trusted)
-  const forgotten = new Set(change.forget)
-  const serials = [...new Set([...revoked, ...(change.revoke ?? [])])].filter(each => !forgotten.has(each)).sort()
-  const readmitted = new Set(change.readmit)
-  const exclusions = new Map([...excluded].filter(([peer]) => !readmitted.has(peer)))
-  for (const each of change.exclude ?? []) exclusions.set(each.peer, each)
-  const peers = [...exclusions.values()].sort((a, b) => (a.peer < b.peer ? -1 : 1)).map(exclusionJson)
+function nextAdmission(
+  trusted: TrustState,
+  change: AdmissionChange,
+  { version, expires }: Omit<Frame, 'base'>
+): AdmissionLayout {
+  const { groups, support } = latestAdmission(trusted)
+  const link = change.exclude?.find(fromLinkEntry)
+  if (link !== undefined) throw cannotPropose(`${link.peer} is not the id of a peer`)
   const configurations = new Map(groups)
   for (const group of change.groups ?? []) {
     assertFollows(trusted, group)
@@ -98,8 +106,6 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
   assertFewGroups([...configurations.values()])
   const tokens = nextTokens(trusted, change)
   const values: readonly (readonly [string, JsonObject])[] = [
-    ...(serials.length === 0 ? [] : [[revokedPath, { format: 1, serials }] as const]),
-    ...(peers.length === 0 ? [] : [[excludedPath, { format: 1, peers }] as const]),
     ...(tokens.length === 0 ? [] : [[tokensPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
   ]
@@ -107,7 +113,71 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
   const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
   const removed = new Set([...(change.unmark ?? []), ...revokedNow])
   const readers = [...support, ...(change.mark ?? [])].filter(peer => !removed.has(peer))
-  return withSupport(delegatedBody('admission', version, values, expires), readers)
+  return layOutAdmission(trusted, change, removals => {
+    const serials = removals.filter(each => typeof each === 'string').sort()
+    const peers = removals
+      .filter(each => typeof each !== 'string')
+      .sort((a, b) => (a.peer < b.peer ? -1 : 1))
+      .map(toExclusionJson)
+    const lists = [
+      ...(serials.length === 0 ? [] : [[revokedPath, { format: 1, serials }] as const]),
+      ...(peers.length === 0 ? [] : [[excludedPath, { format: 1, peers }] as const])
+    ]
+    return withSupport(delegatedBody('admission', version, [...lists, ...values], expires), readers)
+  })
+}
+
+/** A proposed admission document, alone and joined with its pages. */
+interface Proposed {
+  readonly document: AdmissionMetadata
+  readonly rules: AdmissionMetadata
+  readonly newPages: readonly AdmissionPage[]
+}
+
+/** Rebuilds the pages of a proposed document. A proposal contains only their hash, so they cannot hide an undeclared change. */
+export function rebuildPages(trusted: TrustState, change: AdmissionChange, body: JsonObject): Proposed {
+  const [document, held] = [readAdmission(body), trusted.paged?.listed ?? []]
+  if (document.links === undefined || isDeepStrictEqual(document.links, unpagedAdmission(trusted).links))
+    return { document, rules: joinPages(document, held).rules, newPages: [] }
+  const next = nextAdmission(trusted, change, {
+    version: body['version'] as number,
+    expires: body['expires'] as string
+  })
+  const newPages = next.pages.filter(page => !held.some(each => each.hash === page.hash))
+  return { document, rules: joinPages(readAdmission(next.body), next.pages).rules, newPages }
+}
+
+/** What a proposed admission document leaves to its pages. */
+export interface AdmissionOverflow {
+  readonly hasNewPages: boolean
+  readonly hasRevocations: boolean
+  /** How many revocations move from the document to a page. Only tokens, groups and support members can take their room. */
+  readonly displacedCount: number
+  /** Whether the document or a page excludes a peer with this epoch. */
+  excludes(peer: string, epoch: number): boolean
+}
+
+/** Says what releases before 0.5.0 would miss of a proposed admission document. Undefined if it has no pages. */
+export function findOverflow(
+  trusted: TrustState,
+  change: AdmissionChange,
+  body: JsonObject
+): AdmissionOverflow | undefined {
+  const proposed = rebuildPages(trusted, change, body)
+  return (
+    proposed.document.links && {
+      hasNewPages: proposed.newPages.length > 0,
+      hasRevocations: hasPagedRevocations(proposed.document),
+      displacedCount: countDisplaced(trusted, proposed),
+      excludes: (peer, upToEpoch) => includesRemoval(proposed.rules, { peer, upToEpoch })
+    }
+  )
+}
+
+function countDisplaced(trusted: TrustState, { document, rules }: Proposed): number {
+  return listRemovals(unpagedAdmission(trusted)).filter(
+    each => isRevocation(each) && includesRemoval(rules, each) && !includesRemoval(document, each)
+  ).length
 }
 
 /** Tokens may fill half of the admission document, so that there is still room to revoke peers. */
@@ -121,10 +191,6 @@ function nextTokens(trusted: TrustState, change: AdmissionChange): readonly Toke
   if (change.tokens !== undefined && canonicalBytes(tokens).byteLength > tokensBytesMax)
     throw cannotPropose(`the admission document has no room for ${tokens.length} tokens, so revoke some first`)
   return tokens
-}
-
-function exclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {
-  return { peer, ...defined({ upToEpoch }) }
 }
 
 /**
@@ -154,8 +220,9 @@ function assertFewGroups(groups: readonly GroupConfiguration[]): void {
  * Describes the changes in a proposed admission document. If the admission keys have been replaced, describes the whole document, because
  * the new key holders have not approved the existing content.
  */
-function describeAdmission(trusted: TrustState, _change: AdmissionChange, body: JsonObject): readonly string[] {
-  const [before, after] = [latestAdmission(trusted), readAdmission(body)]
+function describeAdmission(trusted: TrustState, change: AdmissionChange, body: JsonObject): readonly string[] {
+  const proposed = rebuildPages(trusted, change, body)
+  const [before, after] = [listedAdmission(trusted), proposed.rules]
   const isLapsed = trusted.admission === undefined
   const revoked = [...after.revoked].filter(each => !before.revoked.has(each))
   const forgotten = [...before.revoked].filter(each => !after.revoked.has(each))
@@ -177,12 +244,29 @@ function describeAdmission(trusted: TrustState, _change: AdmissionChange, body: 
       .map(
         peer => `adds the support member: ${peer}; it may read the names of members, and the output that they share`
       ),
-    ...[...before.support].filter(peer => !after.support.has(peer)).map(peer => `removes the support member: ${peer}`)
+    ...[...before.support].filter(peer => !after.support.has(peer)).map(peer => `removes the support member: ${peer}`),
+    ...(change.forgetPages ?? []).map(
+      hash => `forgets: missing page ${hash}; the peers that only it excludes are members again`
+    )
   ]
   return [
     ...missingBaseWarning(trusted, 'admission', 'revocations and groups'),
-    ...(lines.length === 0 ? ['renews the admission document: its content stays the same'] : lines)
+    ...(lines.length === 0 ? ['renews the admission document: its content stays the same'] : lines),
+    ...describePages(trusted, change, proposed)
   ]
+}
+
+function describePages(trusted: TrustState, { forgetPages = [] }: AdmissionChange, proposed: Proposed): string[] {
+  const { document, rules, newPages } = proposed
+  const paged = listRemovals(rules).filter(each => !includesRemoval(document, each))
+  const [revocations, displaced] = [paged.filter(isRevocation).length, countDisplaced(trusted, proposed)]
+  return [
+    newPages.length > 0 &&
+      `the document is full: ${plural(revocations, 'revocation')} and ${plural(paged.length - revocations, 'gone member')} lie in pages, which need Instar 0.5.0 at signers and members`,
+    displaced > 0 && `WARNING: members with an Instar before 0.5.0 forget ${plural(displaced, 'revocation')}`,
+    missingPages(trusted).some(hash => !forgetPages.includes(hash)) &&
+      'WARNING: this peer lacks a page of the admission document. Its content stays in force, and is not shown here'
+  ].filter(each => each !== false)
 }
 
 function describeExclusion({ peer, upToEpoch }: Exclusion): string {

@@ -1,0 +1,136 @@
+// Decides which removals stay in the admission document, and which go to pages (§5). Releases before 0.5.0 read only the document. So it
+// gets the revocations that it already has, then further revocations, and then gone members, the newly declared ones first.
+
+import {
+  admissionPagesMax,
+  createPage,
+  createPages,
+  isRevocation,
+  type AdmissionPage,
+  type Removal
+} from '../../metadata/admission-page.js'
+import { toLinkEntry, type Exclusion } from '../../metadata/admission.js'
+import { canonicalBytes, type JsonObject } from '../../metadata/canonical.js'
+import { bodyBytesMax } from '../../metadata/document.js'
+import {
+  hasPagedRevocations,
+  includesRemoval,
+  listedAdmission,
+  listRemovals,
+  missingPages,
+  unpagedAdmission
+} from '../../trust/admission-pages.js'
+import type { TrustState } from '../../trust/state.js'
+import { cannotPropose } from '../register.js'
+
+/** The fields of an admission change that add or end removals. */
+interface RemovalChange {
+  readonly revoke?: readonly string[]
+  readonly forget?: readonly string[]
+  readonly exclude?: readonly Exclusion[]
+  readonly readmit?: readonly string[]
+  readonly forgetPages?: readonly string[]
+}
+
+/** The next admission document, and its pages in the order in which a peer accepts them. */
+export interface AdmissionLayout {
+  readonly body: JsonObject
+  readonly pages: readonly AdmissionPage[]
+}
+
+type BuildBody = (removals: readonly Removal[]) => JsonObject
+
+/** Even 16 signatures leave this much of their reserved bytes unused. So the link fits into a document that is already full. */
+export const linkBytesMax = 384
+/** Gone members leave this much room, so that a command or a peer of 0.4.0 can still publish about 60 revocations. */
+const spareBytes = 4096
+const bytesMax = bodyBytesMax('admission')
+
+/** Lays out the removals after a change. Missing pages stay linked, so that they block no revocation. @throws InstarError BadInput */
+export function layOutAdmission(trusted: TrustState, change: RemovalChange, build: BuildBody): AdmissionLayout {
+  const document = unpagedAdmission(trusted)
+  const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
+  const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
+  if (onlyRevokes) {
+    // 0.4.0 builds the same body, so its command can sign this proposal too.
+    const body = build([...applyChange(listRemovals(document), change), ...(document.links ?? []).map(toLinkEntry)])
+    if (canonicalBytes(body).byteLength <= bytesMax) return { body, pages: trusted.paged?.listed ?? [] }
+  }
+  const missing = missingPages(trusted).filter(hash => !forgetPages.includes(hash))
+  if (missing.length > 0 && forget.length + readmit.length > 0)
+    throw cannotPropose('this peer lacks a page of the admission document, so undo the removal at another peer')
+  const all = applyChange(listRemovals(listedAdmission(trusted)), change)
+  const whole = { body: build(all), pages: [] }
+  if (missing.length === 0 && canonicalBytes(whole.body).byteLength <= bytesMax) return whole
+
+  const inside = chooseInside(all, each => includesRemoval(document, each), build)
+  const chosen = new Set(inside)
+  const outside = all.filter(each => !chosen.has(each))
+  const pages = fillPages(outside, trusted.paged?.listed ?? [], missing)
+  if (pages.length + missing.length > admissionPagesMax / (exclude.every(isRevocation) ? 1 : 2))
+    throw cannotPropose(`the admission document has no room for ${all.length} removals, so undo some first`)
+  const hasRevocations = outside.some(isRevocation) || (missing.length > 0 && hasPagedRevocations(document))
+  return { body: build([...inside, toLinkEntry({ hash: pages[0].hash, hasRevocations })]), pages }
+}
+
+/** Returns the removals after a change, the new ones first. */
+function applyChange(before: readonly Removal[], change: RemovalChange): Removal[] {
+  const { revoke = [], exclude = [], forget = [], readmit = [] } = change
+  const next = new Map([...exclude, ...revoke].map(each => [toKey(each), each]))
+  const readmitted = new Set(readmit.map(peer => toKey({ peer })))
+  for (const each of before) if (!next.has(toKey(each)) && !readmitted.has(toKey(each))) next.set(toKey(each), each)
+  for (const serial of forget) next.delete(serial)
+  return [...next.values()]
+}
+
+function toKey(removal: Removal): string {
+  return typeof removal === 'string' ? removal : `peer ${removal.peer}`
+}
+
+function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => boolean, build: BuildBody): Removal[] {
+  const link = toLinkEntry({ hash: '0'.repeat(64), hasRevocations: true })
+  // Measure with the longest number, because a further digit must not push a revocation out later.
+  const measure = (removals: readonly Removal[]) =>
+    canonicalBytes({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
+  if (measure([]) > bytesMax + linkBytesMax)
+    throw cannotPropose(
+      'the admission document has no room for so many tokens, group members and support members, so remove some first'
+    )
+  const revocations = all.filter(isRevocation)
+  const ranks = [
+    [revocations.filter(wasInside), bytesMax + linkBytesMax],
+    [revocations.filter(each => !wasInside(each)), bytesMax],
+    [all.filter(each => !isRevocation(each)), bytesMax - spareBytes]
+  ] as const
+  const inside: Removal[] = []
+  for (const [candidates, limit] of ranks) {
+    if (candidates.length === 0) continue
+    const countBefore = inside.length
+    let room = limit - measure(inside)
+    for (const each of candidates) {
+      room -= JSON.stringify(each).length + 1
+      if (room < 0) break
+      inside.push(each)
+    }
+    // A list also needs room for its path, its hash and its length.
+    while (inside.length > countBefore && measure(inside) > limit) inside.pop()
+  }
+  return inside
+}
+
+/** Leaves each removal on its page, and adds new ones to the first page. So peers usually fetch only that page. */
+function fillPages(
+  removals: readonly Removal[],
+  before: readonly AdmissionPage[],
+  missing: readonly string[]
+): [AdmissionPage, ...AdmissionPage[]] {
+  const left = new Set(removals)
+  const kept = before
+    .slice(1)
+    .map(page => page.removals.filter(each => left.delete(each)))
+    .filter(each => each.length > 0)
+    .map(each => createPage(each))
+  const added = createPages([...left])
+  const others = [...kept, ...added.slice(0, -1)]
+  return [createPage(added.at(-1)?.removals ?? [], [...others.map(each => each.hash), ...missing]), ...others]
+}
