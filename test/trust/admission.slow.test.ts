@@ -1,7 +1,9 @@
 // Tests of admission with real peers. Only admitted peers can delay upgrades or influence other decisions (R21).
+import { join } from 'node:path'
 import { intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
+import { createPeerIds } from '../../packages/signer/test/network-kit.js'
 import { network } from '../fixtures/network.js'
 import { countsAt, create, instar, joinWith, shortName } from './admission.js'
 
@@ -38,4 +40,26 @@ test('a network admits its first peer and those with an invitation; other peers 
     )
   )
   expect(await instar(first, 'member', 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])
+
+  // The last of these revocations lie in pages. They travel by sync and by file, and survive a restart.
+  await stranger.stop()
+  await instar(
+    first,
+    'member',
+    'revoke',
+    ...createPeerIds(2500),
+    stranger.id,
+    '--yes',
+    '--wait',
+    '0s',
+    '-o',
+    join(network.directory, 'revocation.json')
+  )
+  await countsAt(guest, stranger, false)
+  const file = join(network.directory, 'network.tar')
+  expect((await runInstar(['network', 'export', file, '--data', first.dataDirectory])).err).toBe('')
+  await Promise.all([first.stop(), guest.stop()])
+  expect((await runInstar(['network', 'import', file, '--data', stranger.dataDirectory])).code).toBe(0)
+  await stranger.start()
+  expect((await stranger.status()).admission).toMatchObject({ admitted: false, excludedCounts: { revoked: 2501 } })
 })

@@ -6,13 +6,19 @@ import { parseTicket } from '@instar/core'
 import { readGenesisSeed, type NeighbourStatus } from '@instar/node/control'
 import {
   admissionOf,
+  finishProposals,
   judgeCertificate,
+  missingPages,
   openAdmissionLedger,
+  loadKeystore,
   parseCertificate,
   parseInvitation,
+  propose,
   restoreTrust,
+  signProposal,
   type TrustState
 } from '@instar/signer'
+import { createPeerIds, memoryLedger } from '../../signer/test/network-kit.js'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
@@ -350,5 +356,46 @@ describe('a ticket', () => {
     const { last } = await run('ticket')
     expect(await run('member', 'revoke', String(last!['serial']), '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect(admissionOf(await trusted()).revoked.has(String(last!['serial']))).toBe(true)
+  })
+})
+
+describe('a full admission document', () => {
+  const now = ['--yes', '--wait', '0s']
+  const [old, ...lost] = createPeerIds(2101).sort() as [string, ...string[]]
+  const older = { peer: old, instar: '0.4.0', admitted: true }
+
+  it('gets no page at a peer that could not store it', async () => {
+    Object.assign(peer.changes, { instar: '0.4.0' })
+    expect((await run('member', 'revoke', ...lost, ...now)).printed).toContain('cannot store its further pages')
+    expect((await trusted()).paged).toBeUndefined()
+    Object.assign(peer.changes, { instar: '0.5.0' })
+  })
+
+  it.each(['gone', 'revoke'])('lets member %s name the remaining members that need an update', async verb => {
+    showPeers([older, ...lost.map(each => ({ ...older, peer: each, epoch: 2 }))])
+    const { code, all } = await run('member', verb, ...lost.map(each => `…${each.slice(-8)}`), ...now)
+    expect([code, all.filter(each => 'needUpdate' in each)]).toEqual([0, [{ needUpdate: [old] }]])
+    const { excluded } = admissionOf(await trusted())
+    expect(lost.filter(each => !excluded.has(each))).toEqual([])
+  })
+
+  it('gives a group the room of a revocation only when no member would lose that revocation', async () => {
+    const group = ['member', 'group', 'wide', ...createPeerIds(10, 5000).flatMap(each => ['--add', each]), ...now]
+    showPeers([older])
+    expect((await run(...group)).printed).toMatch(/takes the room of \d+ revocations/)
+    showPeers([{ ...older, instar: '0.5.0' }])
+    expect(await run(...group)).toMatchObject({ code: 0 })
+  })
+
+  it('keeps the known revocations when a lost page is given up', async () => {
+    const before = await trusted()
+    const [signer] = (await loadKeystore(join(folder, 'keys'))).keysFor('admission')
+    const init = { trusted: before, signer: signer!, ledger: memoryLedger(), nowMs: Date.now() }
+    const signed = await signProposal(propose('admission', { exclude: [{ peer: old }] }, init), init)
+    const { documents } = await finishProposals([signed], before, undefined, init.nowMs)
+    await peer.submit({ documents: documents.slice(0, 1) })
+    expect(await run('member', 'revoke', '--undo', ...missingPages(await trusted()), ...now)).toMatchObject({ code: 0 })
+    const after = await trusted()
+    expect([missingPages(after), admissionOf(after).excluded.size]).toEqual([[], admissionOf(before).excluded.size])
   })
 })

@@ -20,7 +20,7 @@ import {
 } from '../signing/certificates.js'
 import { changeAdmission } from '../signing/sign-and-publish.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
-import { readTrustAfter, readTrust } from '../trust/read-trust.js'
+import { readTrustAfter, readTrust, withAllExcluded } from '../trust/read-trust.js'
 
 interface Options extends WriteOptions, KeystoreOptions {
   readonly all?: true
@@ -108,7 +108,7 @@ async function addSupport(names: readonly string[], options: Options, io: Io): P
 async function admit(names: readonly string[], options: Options, io: Io): Promise<void> {
   const { all = false, after = [], out, expires } = options
   const { status, trust, trusted } = await withPeer(options, io, async client => ({
-    status: await client.wholeStatus(),
+    status: await withAllExcluded(await client.wholeStatus(), client),
     trust: await readTrust(client, io.now()),
     trusted: await readTrustAfter(client, after, io)
   }))

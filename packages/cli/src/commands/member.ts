@@ -1,4 +1,4 @@
-import { InstarError, reportsFailure, shortPeer, defined, hasService } from '@instar/core'
+import { InstarError, namePeers, reportsFailure, shortPeer, defined, hasService } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
 import type { Command } from '../command.js'
@@ -10,6 +10,7 @@ import { membersWith } from '../signing/certificates.js'
 import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
 import { renewMembers } from '../signing/renew.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
+import { withAllExcluded } from '../trust/read-trust.js'
 
 export function addMemberCommands(member: Command): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
@@ -40,7 +41,10 @@ function addRevoke(member: Command): void {
       'also revoke the peers that this peer waits for before it upgrades to this version; some schedules name only a sample of them',
       parseVersion
     )
-    .option('--undo', 'undo instar member revoke or instar member gone for these peers')
+    .option(
+      '--undo',
+      'undo instar member revoke or instar member gone for these peers, or give up a missing page of the admission document by its hash'
+    )
     .option('--support', 'make these support members ordinary members again')
     .notWith('--support', ['--undo', '--failed', '--blocking'])
     .examples(
@@ -56,9 +60,13 @@ function addRevoke(member: Command): void {
           'BadInput',
           'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
         )
+      if (options.undo === true && given.length > 0 && given.every(each => pageText.test(each))) {
+        await changeAdmission(trusted => withoutPages(given, trusted), options, io)
+        return
+      }
       const { admissionOf, latestAdmission } = await import('@instar/signer')
       const { status, names } = await withPeer(options, io, async client => {
-        const status = await client.wholeStatus()
+        const status = await withAllExcluded(await client.wholeStatus(), client)
         const names = [...given]
         if (failed !== undefined) names.push(...failedAt(failed, status))
         if (blocking !== undefined)
@@ -94,11 +102,11 @@ async function admitWitnessed(
   options: RevokeOptions,
   io: Io
 ): Promise<RevokeOptions> {
+  const named = new Set([...peers, ...serials])
   const members = membersWith(
     status,
-    ({ witness = '', invitation = '', serial }) =>
-      peers.includes(witness) && !serials.includes(invitation) && !serials.includes(serial)
-  ).filter(({ peer }) => !peers.includes(peer))
+    ({ witness = '', invitation = '', serial }) => named.has(witness) && !named.has(invitation) && !named.has(serial)
+  ).filter(({ peer }) => !named.has(peer))
   if (members.length === 0) return options
   io.line(
     'These members joined through a peer that you revoke, so they need new certificates. Revoke any that you do not know.'
@@ -142,6 +150,7 @@ function waitedFor(version: number, { versions }: Why, status: PeerStatus): read
 }
 
 const serialText = /^[0-9a-f]{32}$/
+const pageText = /^[0-9a-f]{64}$/
 
 interface Named {
   readonly serials: readonly string[]
@@ -155,21 +164,21 @@ async function parseNames(names: readonly string[], status: PeerStatus, io: Io):
 
 function revoked({ serials, peers }: Named, status: PeerStatus, output: Output): AdmissionChange {
   const known = [{ peer: status.peer, certificate: status.admission.certificate }, ...status.peers]
-  /** Returns the other peers that joined with the same invitation. */
-  const guestsOf = (invitation: string): readonly string[] =>
-    known
-      .filter(({ peer, certificate }) => certificate?.invitation === invitation && !peers.includes(peer))
-      .map(({ peer }) => peer)
-  for (const guest of serials.flatMap(guestsOf)) output.line(`This revokes the certificate of ${guest} as well.`)
-  const invitations = known.flatMap(({ peer, certificate }) =>
-    peers.includes(peer) ? (certificate?.invitation ?? []) : []
+  const named = new Set([...peers, ...serials])
+  const guests = Map.groupBy(
+    known.filter(({ peer }) => !named.has(peer)),
+    ({ certificate }) => certificate?.invitation
   )
-  const shared = [...new Set(invitations)].filter(each => !serials.includes(each) && guestsOf(each).length > 0)
+  /** Returns the other peers that joined with the same invitation. */
+  const guestsOf = (invitation: string): readonly string[] => guests.get(invitation)?.map(({ peer }) => peer) ?? []
+  for (const guest of serials.flatMap(guestsOf)) output.line(`This revokes the certificate of ${guest} as well.`)
+  const invitations = known.flatMap(({ peer, certificate }) => (named.has(peer) ? (certificate?.invitation ?? []) : []))
+  const shared = new Set(invitations.filter(each => !named.has(each) && guests.has(each)))
   for (const invitation of shared)
     output.line(
-      `The ticket of a revoked peer can still admit new peers, because ${guestsOf(invitation).map(shortPeer).join(', ')} joined with it too. Admit those peers by name (instar member admit --all), then revoke the ticket (instar member revoke ${invitation}).`
+      `The ticket of a revoked peer can still admit new peers, because ${namePeers(guestsOf(invitation))} joined with it too. Admit those peers by name (instar member admit --all), then revoke the ticket (instar member revoke ${invitation}).`
     )
-  const revoke = [...serials, ...invitations.filter(each => !shared.includes(each))]
+  const revoke = [...serials, ...invitations.filter(each => !shared.has(each))]
   return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }
 }
 
@@ -181,6 +190,27 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
     'BadInput',
     `Nothing was changed, because these are neither revoked nor declared gone: ${counts.join(', ')}.`
   )
+}
+
+/**
+ * Builds the admission change that gives up missing pages. It repeats the removals that this peer remembers from earlier pages.
+ *
+ * @throws InstarError BadInput if a page is not missing
+ */
+async function withoutPages(forgetPages: readonly string[], trusted: TrustState): Promise<AdmissionChange> {
+  const { latestAdmission, listedAdmission, missingPages } = await import('@instar/signer')
+  const other = forgetPages.find(hash => !missingPages(trusted).includes(hash))
+  if (other !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `Nothing was changed, because ${other} is not a missing page: instar network show lists those.`
+    )
+  const [known, listed] = [latestAdmission(trusted), listedAdmission(trusted)]
+  return {
+    forgetPages,
+    revoke: [...known.revoked].filter(each => !listed.revoked.has(each)),
+    exclude: [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
+  }
 }
 
 /** Builds the admission change for `instar member revoke --support`. @throws InstarError BadInput if a peer is not a support member */
@@ -203,30 +233,38 @@ function addGone(member: Command): void {
     )
     .examples('instar member gone berlin --keys ./keys')
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
-      const status = await withPeer(options, io, async client => client.wholeStatus())
+      const status = await withPeer(options, io, async client => withAllExcluded(await client.wholeStatus(), client))
       const peers = await resolveForSigning(names, status, io)
-      for (const { peer, reachable } of status.peers)
-        if (peers.includes(peer) && reachable)
-          io.line(`${shortPeer(peer)} seems to be up. If it is still running, other peers ignore it until it restarts.`)
-      const exclude = peers.map(peer => lastStartOf(peer, status))
+      const named = new Set(peers)
+      const up = status.peers.filter(({ peer, reachable }) => reachable && named.has(peer)).map(({ peer }) => peer)
+      if (up.length > 0)
+        io.line(
+          `${namePeers(up)} ${up.length === 1 ? 'seems' : 'seem'} to be up. If a gone peer is still running, other peers ignore it until it restarts.`
+        )
+      const exclude = toGoneEntries(peers, status)
       await changeAdmission(() => ({ exclude }), options, io)
     })
   addAdmissionOptions(command, 'gone.json')
 }
 
 /**
- * Builds the admission entry that marks a peer as gone. The entry contains the peer's restart counter (epoch), so it stops applying if the
+ * Builds the admission entries that mark peers as gone. Each contains the peer's restart counter (epoch), so it stops applying if the
  * peer starts again.
  *
- * @throws InstarError BadInput if the peer cannot be declared gone
+ * @throws InstarError BadInput if a peer cannot be declared gone
  */
-function lastStartOf(peer: string, { peer: self, peers, admission }: PeerStatus): Exclusion {
-  if (peer === self) throw new InstarError('BadInput', `${shortPeer(peer)} is the local peer, and it is running.`)
-  if (admission.excluded.some(each => each.peer === peer && each.upToEpoch === undefined))
-    throw new InstarError('BadInput', `${shortPeer(peer)} is revoked, so no peer waits for it.`)
-  const known = peers.find(each => each.peer === peer)
-  if (known !== undefined) return { peer, upToEpoch: known.epoch }
-  throw new InstarError('BadInput', `${shortPeer(peer)} has never sent an announcement, so no peer waits for it.`)
+function toGoneEntries(named: readonly string[], { peer: self, peers, admission }: PeerStatus): Exclusion[] {
+  const excluded = new Map(admission.excluded.map(each => [each.peer, each.upToEpoch]))
+  const epochs = new Map(peers.map(each => [each.peer, each.epoch]))
+  return named.map(peer => {
+    if (peer === self) throw new InstarError('BadInput', `${shortPeer(peer)} is the local peer, and it is running.`)
+    if (excluded.has(peer) && excluded.get(peer) === undefined)
+      throw new InstarError('BadInput', `${shortPeer(peer)} is revoked, so no peer waits for it.`)
+    // The local peer forgets the announcements of gone members, and a list may name one again.
+    const upToEpoch = epochs.get(peer) ?? excluded.get(peer)
+    if (upToEpoch !== undefined) return { peer, upToEpoch }
+    throw new InstarError('BadInput', `${shortPeer(peer)} has never sent an announcement, so no peer waits for it.`)
+  })
 }
 
 interface GroupOptions extends SignAndPublishOptions {

@@ -8,7 +8,7 @@ import { addOfferOptions, addWaitOption, addYesOption, type OfferOptions } from 
 import { oneOf, parseVersion } from '../options/values.js'
 import { proposeRenewal, renewedRoles as roles, renewEverything, type RenewedRole } from '../signing/renew.js'
 import { offerProposal, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
-import { readAnyTrust } from '../trust/read-trust.js'
+import { readAnyTrust, withAllExcluded } from '../trust/read-trust.js'
 
 export function addNetworkCommands(network: Command): void {
   for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)
@@ -25,7 +25,7 @@ function addNetworkShow(network: Command): void {
     .run(async (io, options: PeerOptions) => {
       const { read, status } = await withPeer(options, io, async client => ({
         read: await readAnyTrust(client, io.now()),
-        status: await client.status()
+        status: await withAllExcluded(await client.status(), client)
       }))
       const { network, trusted, upgrades, lines } = read
       const { excluded, groups } = status.admission

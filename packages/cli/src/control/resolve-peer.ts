@@ -11,7 +11,7 @@ import { confirm } from '../options/confirm.js'
  * @throws InstarError `BadInput` if no peer or several peers match, or for the bare name of a peer that is not admitted
  */
 export function resolvePeer(text: string, status: PeerStatus): string {
-  return find(text, status).peer
+  return find(text, indexPeers(status)).peer
 }
 
 /**
@@ -26,8 +26,9 @@ export async function resolveForSigning(
   io: Io
 ): Promise<readonly string[]> {
   const peers = new Set<string>()
+  const index = indexPeers(status)
   for (const text of texts) {
-    const { peer, isByName } = find(text, status)
+    const { peer, isByName } = find(text, index)
     peers.add(peer)
     if (!isByName || peer === status.peer) continue
     const claim = `The peer ${peer} matches ${text}, but any peer can take that name`
@@ -38,16 +39,26 @@ export async function resolveForSigning(
   return [...peers]
 }
 
-function find(text: string, status: PeerStatus): { peer: string; isByName: boolean } {
-  if (peerIdText.safeParse(text).success) return { peer: text, isByName: false }
-  const ending = text.replace(/^.*…/, '')
+const endingLengthMin = 4
+
+/** Indexes the peers by name and by the end of their id, because one command can name thousands. */
+function indexPeers(status: PeerStatus) {
   const announced = [{ peer: status.peer, name: status.name, admitted: true }, ...status.peers]
-  const named = announced.filter(({ name }) => name === text)
   // A group can list a member that this peer has forgotten, or has never heard of.
   const listed = status.admission.groups.flatMap(({ members }) => members.map(peer => ({ peer })))
-  const byId = [...announced, ...status.admission.excluded, ...listed].filter(
-    ({ peer }) => ending.length >= 4 && peer.endsWith(ending)
-  )
+  return {
+    byName: Map.groupBy(announced, ({ name }) => name),
+    byEnding: Map.groupBy([...announced, ...status.admission.excluded, ...listed], ({ peer }) =>
+      peer.slice(-endingLengthMin)
+    )
+  }
+}
+
+function find(text: string, { byName, byEnding }: ReturnType<typeof indexPeers>): { peer: string; isByName: boolean } {
+  if (peerIdText.safeParse(text).success) return { peer: text, isByName: false }
+  const ending = text.replace(/^.*…/, '')
+  const named = byName.get(text) ?? []
+  const byId = byEnding.get(ending.slice(-endingLengthMin))?.filter(({ peer }) => peer.endsWith(ending)) ?? []
   const found = [...new Set([...named, ...byId].map(({ peer }) => peer))]
   const [peer] = found
   if (peer === undefined)

@@ -199,7 +199,7 @@ function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
 
 /** Says whether this peer is admitted, and which peers are not (R21). */
 function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
-  const { admitted, reason, certificate, revoked, excluded, groups } = admission
+  const { admitted, reason, certificate, revoked, excluded, excludedCounts, groups } = admission
   const until = certificate?.expires === undefined ? '' : `, its certificate expires at ${certificate.expires}`
   const self = admitted
     ? `this peer is admitted${until}`
@@ -210,8 +210,8 @@ function admissionLines({ admission }: PeerStatus, output: Output): readonly str
   const taken = revoked === 0 ? '' : `, ${plural(revoked, 'certificate')} revoked`
   return [
     `admits   by certificate${taken}; ${self}`,
-    ...excludedLine('revoked ', forGood),
-    ...excludedLine('gone    ', gone),
+    ...excludedLine('revoked ', forGood, excludedCounts?.revoked),
+    ...excludedLine('gone    ', gone, excludedCounts?.gone),
     ...groups.map(
       ({ group, configuration, membersCount, members, limit }) =>
         `group    ${group}, configuration ${configuration}: ${members.map(shortPeer).join(', ')}${membersCount > members.length ? ` and ${membersCount - members.length} more` : ''}; at most ${limit} down at once`
@@ -219,8 +219,15 @@ function admissionLines({ admission }: PeerStatus, output: Output): readonly str
   ]
 }
 
-function excludedLine(title: string, peers: readonly { readonly peer: string }[]): readonly string[] {
-  return peers.length === 0 ? [] : [`${title} ${peers.map(({ peer }) => shortPeer(peer)).join(', ')}`]
+function excludedLine(
+  title: string,
+  peers: readonly { readonly peer: string }[],
+  count = peers.length
+): readonly string[] {
+  const shown = peers.slice(0, 20).map(({ peer }) => shortPeer(peer))
+  return count === 0
+    ? []
+    : [`${title} ${shown.join(', ')}${count > shown.length ? ` and ${count - shown.length} more` : ''}`]
 }
 
 /** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty if none are waiting or have failed. */

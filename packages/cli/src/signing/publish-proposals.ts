@@ -31,6 +31,7 @@ import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
+import { checkOlderMembers, warnOfOlderMembers } from './older-members.js'
 import type { VisitOptions } from './visit-network.js'
 
 export interface PublishOptions
@@ -140,6 +141,11 @@ async function finish(
   const { finishProposals } = await import('@instar/signer')
   const trusted = await readTrustState(client)
   const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowUnsigned)
+  for (const [i, proposal] of proposals.entries()) {
+    if (proposal.kind !== 'admission') continue
+    const { state } = await finishProposals(proposals.slice(0, i), trusted, undefined, io.now())
+    warnOfOlderMembers(await checkOlderMembers(proposal, state, options, io), io)
+  }
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const keystore = await maybeOpenKeystore(options, io)
   const onlineKeys = keystore && (await maybeOnlineKeysOf(keystore, signed.state))

@@ -17,6 +17,7 @@ import {
 } from '../options/proposal.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustAfter, writeProposal } from '../trust/read-trust.js'
+import { checkOlderMembers, warnOfOlderMembers } from './older-members.js'
 import { publishProposals, readNewestTrust, reportReach } from './publish-proposals.js'
 import { addSignatures, availableSigners, assertSigned } from './sign-proposal.js'
 
@@ -46,7 +47,9 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
   const proposal = await make({ trusted, nowMs: io.now(), ...defined({ number: options.number }) })
   const { describeProposal, isComplete } = await import('@instar/signer')
   io.line([...describeProposal(proposal, trusted), ''])
+  const older = await checkOlderMembers(proposal, trusted, options, io)
   if (options.dryRun === true) {
+    warnOfOlderMembers(older, io)
     io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
     return
   }

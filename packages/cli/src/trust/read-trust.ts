@@ -44,6 +44,13 @@ export async function readTrustState(client: ControlClient): Promise<TrustState>
   return restoreTrust(network, [...documents, ...descriptors])
 }
 
+/** Adds the excluded peers that a status leaves out if there are many. The result may then include gone members that have returned. */
+export async function withAllExcluded(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
+  if (status.admission.excludedCounts === undefined) return status
+  const { excluded } = (await import('@instar/signer')).admissionOf(await readTrustState(client))
+  return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
+}
+
 /** Reads the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
 export async function readTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
   const trust = await readAnyTrust(client, nowMs)

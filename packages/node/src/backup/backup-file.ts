@@ -164,8 +164,9 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
   if (certificates !== undefined) await restored.store.writeValue(ownCertificatesKey, certificates)
   const present = await old.store.readTrust().catch(() => undefined)
   const backedUp = await restored.store.readTrust()
+  // A newer admission document may have no pages.
   const isCovered = ({ role, version }: { role: string; version: number }) =>
-    present?.documents.some(each => each.role === role && each.version >= version)
+    role === 'admission-page' || present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
 }
 

@@ -1,7 +1,7 @@
 import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer, instarVersion, noClass } from '@instar/core'
 import type { Overlay } from '@instar/network'
 import { helloAddressesMax, helloRevokedMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
-import { admissionOf, isPeerRevoked, type TrustState } from '@instar/signer'
+import { admissionOf, type TrustState } from '@instar/signer'
 import { readNow } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
 
@@ -61,6 +61,9 @@ export function revokedPeers({ state }: Engine, trusted: TrustState): string[] {
       ({ admission }) => admission.by === 'nothing' && ['PeerRevoked', 'CertificateRevoked'].includes(admission.code)
     )
     .map(({ announcement }) => announcement.peer)
-  const listed = [...admissionOf(trusted).excluded.keys()].filter(peer => isPeerRevoked(trusted, peer))
+  const listed = [...admissionOf(trusted).excluded.values()]
+    .filter(each => each.upToEpoch === undefined)
+    .slice(0, helloRevokedMax)
+    .map(each => each.peer)
   return [...new Set([...heard, ...listed])].slice(0, helloRevokedMax).sort()
 }

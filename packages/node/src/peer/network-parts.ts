@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { defined, isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
+import { canRun, defined, isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
 import {
   AdmissionService,
   Announcements,
@@ -16,6 +16,7 @@ import {
   HistoryWatch,
   UnreadableData
 } from '@instar/network'
+import { admissionPagesRuntime } from '@instar/signer'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import { HistoryRecorder } from '../operator/roll-out/history.js'
 import { MemberDetails } from '../operator/status/member-details.js'
@@ -161,6 +162,7 @@ export async function createNetworkParts(foundation: Foundation) {
       // The neighbours have withheld the descriptors of programs so far, and a private network takes a new certificate only by a sync.
       fetchDescriptors()
     },
+    pickPageSource: () => pickPageSource(announcements),
     reach: async peer => {
       await sync.pullFrom(peer)
     }
@@ -210,4 +212,15 @@ export async function createNetworkParts(foundation: Foundation) {
     headTopic,
     unreadable
   }
+}
+
+function pickPageSource(announcements: Announcements): string | undefined {
+  const sources = announcements
+    .heard()
+    .map(each => each.statement)
+    .filter(
+      ({ peer, instar }) =>
+        canRun(admissionPagesRuntime, instar) && announcements.isAdmitted(peer) && announcements.isLive(peer)
+    )
+  return sources[Math.floor(Math.random() * sources.length)]?.peer
 }

@@ -1,5 +1,5 @@
 import { InstarError, manifestBytesMax, maybeParseJson, parseManifest } from '@instar/core'
-import { documentBytesMax, emptyTrust, restoreTrust, trust } from '@instar/signer'
+import { documentBytesMax, emptyTrust, missingPages, restoreTrust, trust, type TrustState } from '@instar/signer'
 import * as z from 'zod'
 import { carriedAnnouncementsMax } from '../operator/control/carried-announcements.js'
 import { toDocumentVerdict } from '../operator/control/trust-documents.js'
@@ -66,6 +66,7 @@ export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
   }
 
   await submit(metadata)
+  await submit(await fetchPages(init, state, metadata))
   const bundles: string[] = []
   const missingBundles: string[] = []
   for (const id of init.withBundles === true ? bundlesOf(descriptors) : []) {
@@ -77,6 +78,26 @@ export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
   const heard = dryRun ? 0 : await carryAnnouncements(init)
   await submit(descriptors)
   return { ...counts, heard, bundles, missingBundles }
+}
+
+/** Fetches the missing pages of the admission document. A mirror of 0.4.0 has none, and the peer's status then reports the lack. */
+async function fetchPages(
+  { mirror, nowMs }: ImportMirrorInit,
+  before: TrustState,
+  metadata: readonly Uint8Array[]
+): Promise<Uint8Array[]> {
+  let state = metadata.reduce((each, document) => trust(each, document, nowMs).state, before)
+  const pages: Uint8Array[] = []
+  const wanted = new Set(missingPages(state))
+  for (const hash of wanted) {
+    const page = await mirror.fetch('targets', ['admission', `${hash}.page`], documentBytesMax.targets)
+    if (page === undefined) continue
+    state = trust(state, page, nowMs).state
+    if (missingPages(state).includes(hash)) throw fileRefused(`${hash}.page`, 'it is not the page that was signed')
+    pages.push(page)
+    for (const further of missingPages(state)) wanted.add(further)
+  }
+  return pages
 }
 
 /** @throws InstarError NotTrusted for a document that can never become valid */

@@ -371,6 +371,10 @@ const admissionStatusSchema = z.object({
     .describe(
       'Peers that the admission role has excluded. With `upToEpoch`, the peer was declared gone, and is ignored until it restarts. Otherwise it was revoked.'
     ),
+  excludedCounts: z
+    .object({ revoked: count, gone: count })
+    .optional()
+    .describe('Present above 1,000 excluded peers. `excluded` is then only a sample.'),
   groups: z.array(groupStatusSchema)
 })
 

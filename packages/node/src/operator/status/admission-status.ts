@@ -11,10 +11,12 @@ import {
   type PeerState
 } from '@instar/core'
 import { toAdmission, type AdmissionService } from '@instar/network'
-import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
+import { admissionOf, lacksRevocations, missingPages, type Exclusion, type TrustState } from '@instar/signer'
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20
+/** An admission document without pages excludes fewer peers than this. */
+const excludedShownMax = 1000
 
 type OwnAdmission = Pick<AdmissionService, 'own' | 'ownAdmission'>
 type ByCertificate = Extract<Admission, { by: 'certificate' }>
@@ -36,7 +38,7 @@ export function admissionStatus(
     ...defined({ reason, certificate: own && certificateStatus(toAdmission(own.certificate)) }),
     ...(support.has(state.config.peer) && { isMarked: true }),
     revoked: revoked.size,
-    excluded: [...excluded.values()].filter(each => !hasReturned(each, state)).map(each => ({ ...each })),
+    ...listExcluded([...excluded.values()], state),
     groups: [...groups.values()]
       .sort((a, b) => (a.group < b.group ? -1 : 1))
       .map(({ group, configuration, members, limit }) => ({
@@ -47,6 +49,33 @@ export function admissionStatus(
         limit
       }))
   }
+}
+
+function listExcluded(
+  all: readonly Exclusion[],
+  state: Readonly<PeerState>
+): Pick<AdmissionStatus, 'excluded' | 'excludedCounts'> {
+  const excluded = all.filter(each => !hasReturned(each, state))
+  if (excluded.length <= excludedShownMax) return { excluded }
+  const own = excluded.filter(each => each.peer === state.config.peer)
+  const { revoked = [], gone = [] } = Object.groupBy(excluded, each =>
+    each.upToEpoch === undefined ? 'revoked' : 'gone'
+  )
+  return {
+    // A command of 0.4.0 must see the revocations in the document itself, which come first. It would otherwise declare those peers gone.
+    excluded: [...new Set([...own, ...revoked.slice(0, excludedShownMax), ...gone.slice(0, membersShownMax)])],
+    excludedCounts: { revoked: revoked.length, gone: gone.length }
+  }
+}
+
+/** Reports a missing page of the admission document, with its effect and the remedies. */
+export function missingPageProblem(trusted: TrustState): string | undefined {
+  const [hash] = missingPages(trusted)
+  if (hash === undefined) return undefined
+  const effect = lacksRevocations(trusted)
+    ? 'may accept revoked peers, and starts no upgrade'
+    : 'may wait for gone members'
+  return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\`.`
 }
 
 /** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */

@@ -7,7 +7,7 @@ import {
   type Admission,
   type PeerState
 } from '@instar/core'
-import { admissionOf, freshUntilMs, rolesToSign, type TrustState } from '@instar/signer'
+import { admissionOf, freshUntilMs, lacksRevocations, rolesToSign, type TrustState } from '@instar/signer'
 import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
@@ -100,7 +100,7 @@ export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number
 
 /** Reports trust documents that are missing, or invalid after a key rotation. These have no date, so they are not in the list. */
 export function unsignedProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
-  if (log.length === 0 || freshUntilMs(trusted) > 0) return []
+  if (log.length === 0 || freshUntilMs(trusted) > 0 || lacksRevocations(trusted)) return []
   const roles = rolesToSign(trusted, 0)
   const remedy =
     roles.length === 0

@@ -20,7 +20,7 @@ import {
 import type { AuditLog } from '@instar/network/store'
 import { listSetAside } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
-import { admissionProblems, admissionStatus } from './admission-status.js'
+import { admissionProblems, admissionStatus, missingPageProblem } from './admission-status.js'
 import { monoMs, readNow, wallMs } from '../../clock.js'
 import { installationProblem } from '../../installation.js'
 import type { ControlEvent } from '../schema/events.js'
@@ -172,6 +172,7 @@ export class StatusReporter {
           failingTimers: failingTimerProblems(hostStats?.failingTimers),
           oldConfig: configProblem(engine.state),
           admission: admissionProblems(admission, engine.state, readNow()),
+          missingPage: missingPageProblem(trust.state()),
           installation
         }),
         installation === undefined ? tooOldProblem(engine.state) : undefined,

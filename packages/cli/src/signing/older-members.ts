@@ -1,0 +1,68 @@
+import { canRun, InstarError, plural } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import type { Proposal, TrustState } from '@instar/signer'
+import { withPeer } from '../control/connect.js'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import type { VisitOptions } from './visit-network.js'
+
+const namedMax = 20
+
+/** The members that need an update, and what they miss until then. */
+interface OlderMembers {
+  readonly needUpdate: readonly string[]
+  readonly warning: string
+}
+
+/**
+ * Finds the members whose release cannot read the pages of a proposed admission document (§5).
+ *
+ * @throws InstarError OtherRelease if the local peer would lose new pages, or if a member would lose a revocation; BadInput if a
+ *   visitor would hold new pages
+ */
+export async function checkOlderMembers(
+  proposal: Proposal,
+  trusted: TrustState,
+  options: PeerOptions & VisitOptions,
+  io: Io
+): Promise<OlderMembers | undefined> {
+  const { admissionPagesRuntime, findOverflow } = await import('@instar/signer')
+  const overflow = proposal.kind === 'admission' ? findOverflow(trusted, proposal.change, proposal.body) : undefined
+  if (overflow === undefined) return undefined
+  if (overflow.hasNewPages && options.isVisitor === true)
+    throw new InstarError(
+      'BadInput',
+      'The admission document is full, and its further pages could be lost when this command ends: publish at a running member with --data.'
+    )
+  const status = await withPeer(options, io, client => client.wholeStatus())
+  if (overflow.hasNewPages && !canRun(admissionPagesRuntime, status.instar))
+    throw new InstarError(
+      'OtherRelease',
+      `The admission document is full, and this peer's Instar ${status.instar} cannot store its further pages: update this peer, or run the command at a peer with Instar 0.5.0 or later.`
+    )
+  const older = status.peers.filter(
+    ({ peer, epoch, admitted, instar }) =>
+      admitted && !canRun(admissionPagesRuntime, instar) && !overflow.excludes(peer, epoch)
+  )
+  if (older.length === 0) return undefined
+  const members = `${plural(older.length, 'member')} with an Instar before 0.5.0`
+  if (overflow.displacedCount > 0)
+    throw new InstarError(
+      'OtherRelease',
+      `This change takes the room of ${plural(overflow.displacedCount, 'revocation')} in the admission document, which ${members} would then ignore: first update ${nameMembers(older, io)}.`
+    )
+  const effect = overflow.hasRevocations ? 'accept some revoked peers' : 'wait for some gone members'
+  const warning = `Warning: the admission document is full, so ${members} will still ${effect}. Update ${nameMembers(older, io)}.`
+  return { needUpdate: older.map(each => each.peer), warning }
+}
+
+/** Prints the result of {@link checkOlderMembers}. */
+export function warnOfOlderMembers(older: OlderMembers | undefined, io: Io): void {
+  if (older !== undefined) io.result({ needUpdate: older.needUpdate }, () => io.style('yellow', older.warning))
+}
+
+function nameMembers(members: PeerStatus['peers'], io: Io): string {
+  const named = members.slice(0, namedMax).map(({ peer }) => io.names.withId(peer))
+  const more = members.length - named.length
+  return `${named.join(', ')}${more > 0 ? ` and ${more} more (instar status --peers --json lists all releases)` : ''}`
+}
