@@ -30,6 +30,7 @@ import {
   type TrustState
 } from '../src/index.js'
 import {
+  createPeerIds,
   feed,
   later,
   dayMs,
@@ -318,9 +319,9 @@ describe('a proposal is refused', () => {
     expect(await codeOf(() => propose('halt', { orders: [elsewhere] }, init()))).toBe('BadInput')
   })
 
-  it('for more revocations than peers accept', async () => {
-    const revoke = Array.from({ length: 2000 }, (_, i) => i.toString(16).padStart(32, '0'))
-    expect(await codeOf(() => propose('admission', { revoke }, init()))).toBe('BadInput')
+  it('for more support members than peers accept', async () => {
+    const mark = createPeerIds(2000)
+    expect(await codeOf(() => propose('admission', { mark }, init()))).toBe('BadInput')
   })
 
   it('for a group configuration that does not follow the current one', async () => {
