@@ -17,7 +17,12 @@ import {
   sealAnnouncement,
   shortenEnvelope
 } from '../../../packages/network/dist/overlay/announcement-envelope.js'
-import { compress, decompress } from '../../../packages/network/dist/overlay/compression.js'
+import {
+  compress,
+  createFrameDecoder,
+  createFrameEncoder,
+  decompress
+} from '../../../packages/network/dist/overlay/compression.js'
 import { decodeContainer, encodeContainer } from '../../../packages/network/dist/overlay/container.js'
 import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
@@ -137,6 +142,13 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
         const container = decodeContainer(bytes)
         return container.verdict === 'accept' ? readHeadMessage(container.value) : container
       }
+    },
+    {
+      name: 'frame of gossip',
+      covers: ['network:createFrameDecoder'],
+      seeds: [createFrameEncoder()(envelope)],
+      decode: bytes => createFrameDecoder(32_768)(bytes),
+      mayThrow: thrown => thrown instanceof RangeError || (thrown instanceof Error && 'errno' in thrown)
     },
     {
       name: 'announcement envelope',
