@@ -1,6 +1,8 @@
 // The history remembers the steps of each member through the newest releases, for timelines. Peers do not announce every short step at
 // once, so each announcement repeats its peer's steps in the latest roll-out, with their times. Any other change gets the time at which
 // this peer hears of it. No decision reads the history, so its file is written late and without a sync, and a damaged file is dropped.
+//
+// In a large network, the history records only some members. The timeline of any other member comes from its current announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import {
   announcedProgress,
@@ -29,7 +31,8 @@ import * as z from 'zod'
 const releasesMax = 20
 /** Above this number of steps in all, the oldest releases are dropped. The newest release always stays. */
 const stepsMax = 40_000
-const peersOfReleaseMax = 10_000
+/** How many members are recorded for a release. As many again are recorded if they report trouble with it. */
+const peersOfReleaseMax = 1000
 /** A peer that keeps changing its state loses its oldest steps, except the first. */
 const stepsOfPeerMax = 12
 const sharesMax = 300
@@ -136,7 +139,7 @@ export class HistoryRecorder {
   withSteps(content: AnnouncementContent): AnnouncementContent {
     const { peer } = this.#init.state().config
     this.changed()
-    this.#record(peer, this.#init.state().announcedWithOutput ?? content)
+    this.#record(this.#releases, peer, this.#init.state().announcedWithOutput ?? content)
     const movedMs = ({ version }: Release): number => this.movedMs(peer, version) ?? 0
     const latest = this.#releases.toSorted((a, b) => movedMs(a) - movedMs(b)).at(-1)
     const steps = latest?.peers.get(peer) ?? []
@@ -165,8 +168,22 @@ export class HistoryRecorder {
     this.#readRoster()
     const all = this.#releaseOf(version)?.peers ?? new Map<string, Step[]>()
     const stepsOf = (peer: string) =>
-      (all.get(peer) ?? []).map(([atMs, kind, , detail]) => ({ at: new Date(atMs).toISOString(), kind, detail }))
-    return { shares: sharesOf([...all.values()]), steps: Object.fromEntries(peers.map(peer => [peer, stepsOf(peer)])) }
+      (all.get(peer) ?? this.#announcedSteps(peer, version)).map(([atMs, kind, , detail]) => ({
+        at: new Date(atMs).toISOString(),
+        kind,
+        detail
+      }))
+    return {
+      shares: sharesOf([...all.values()].slice(0, peersOfReleaseMax)),
+      steps: Object.fromEntries(peers.map(peer => [peer, stepsOf(peer)]))
+    }
+  }
+
+  #announcedSteps(peer: string, version: number): Step[] {
+    const [state, now] = [this.#init.state(), this.#init.now()]
+    const entry = state.roster.get(peer)
+    if (entry === undefined || version > state.log.length || !isAdmitted(state, entry, now)) return []
+    return withAnnouncedSteps([], entry.announcement, entryOf(state.log, version).descriptor, Math.round(now.wallMs))
   }
 
   #releaseOf(version: number): Release | undefined {
@@ -192,19 +209,21 @@ export class HistoryRecorder {
     if (this.#releases.length === 0) return
     const [state, now] = [this.#init.state(), this.#init.now()]
     for (const entry of state.roster.values()) {
-      if (this.#recorded.has(entry) || !isAdmitted(state, entry, now)) continue
+      if (this.#recorded.has(entry)) continue
+      const releases = this.#releases.filter(each => hasRoomFor(each, entry))
+      if (releases.length === 0 || !isAdmitted(state, entry, now)) continue
       this.#recorded.add(entry)
-      this.#record(entry.announcement.peer, entry.announcement)
+      this.#record(releases, entry.announcement.peer, entry.announcement)
     }
   }
 
-  #record(peer: string, announced: AnnouncementContent): void {
+  #record(releases: readonly Release[], peer: string, announced: AnnouncementContent): void {
     const [log, running, nowMs] = [this.#log, announced.running.version, Math.round(this.#init.now().wallMs)]
     if (!this.#isRunning || running > log.length) return
-    for (const { version, peers } of this.#releases.filter(each => each.version <= log.length)) {
+    for (const { version, peers } of releases.filter(each => each.version <= log.length)) {
       if (!takesPart(log, announced, version)) continue
       const before = peers.get(peer) ?? []
-      if (before.length === 0 && (running > version || peers.size >= peersOfReleaseMax)) continue
+      if (before.length === 0 && running > version) continue
       const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)
       const shown = withUpdate(log, announced, version)
       const { kind, detail: reason = '' } = standingIn(log, shown, version)
@@ -237,6 +256,10 @@ export class HistoryRecorder {
       await rename(`${path}.new`, path)
     }).catch((err: unknown) => log.warn({ err }, 'could not write the history of roll-outs'))
   }
+}
+
+function hasRoomFor({ version, peers }: Release, { announcement, troubleMonoMs }: RosterEntry): boolean {
+  return peers.size < (troubleMonoMs.has(version) ? 2 : 1) * peersOfReleaseMax || peers.has(announcement.peer)
 }
 
 /** Returns the steps that a peer announces for a release, with the details that are known. Returns `known` if that has more steps. */

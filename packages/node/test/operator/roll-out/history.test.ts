@@ -91,3 +91,19 @@ test('survives a restart, and starts empty after its file was damaged', async ()
   await writeFile(init.path, '[{"version":2}]')
   expect(await afterRestart()).toEqual([])
 })
+
+test('a large network has a record of 1,000 members and of later failures, and the others show their announced steps', async () => {
+  const { init, history, announcementAt } = await observer()
+  const add = (peer: string, phase: Phase, steps: string) => {
+    const announcement = { ...announcementAt(900, phase), peer, steps: `2 w${releasedMs} ${steps}` }
+    init.state().roster.observe({ announcement, admission: certificate, heardMonoMs: 0 }, false, 0)
+  }
+  for (let i = 0; i < 1100; i++) add(`m${i}`, 'committed', 'c100')
+  add('last', 'failed', 'f100')
+  const { shares, steps } = history.of(2, ['m0', 'm1099'])
+  expect(shares.at(-1)?.peers).toEqual({ 1: 0, 2: 1000 })
+  expect(steps['m1099']).toEqual(steps['m0'])
+  expect(history.movedMs('m1099', 2)).toBeUndefined()
+  expect(history.failureAt('last', 2)).toBe('not installed')
+  expect(history.withSteps(announcementAt(900, 'waiting')).steps).toBe(`2 w${releasedMs + 900}`)
+})
