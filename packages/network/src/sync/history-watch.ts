@@ -26,9 +26,13 @@ export class HistoryWatch {
 
   /** Checks the versions listed in another peer's hello or announcement. */
   check(peer: string, versions: readonly VersionRef[]): void {
+    if (this.differs(versions)) this.refused(peer)
+  }
+
+  /** Whether one of these versions belongs to another history than this peer's. */
+  differs(versions: readonly VersionRef[]): boolean {
     const known = this.#init.log()
-    const isOther = versions.some(({ version, chainId }) => known[version - 1]?.chainId.startsWith(chainId) === false)
-    if (isOther) this.refused(peer)
+    return versions.some(({ version, chainId }) => known[version - 1]?.chainId.startsWith(chainId) === false)
   }
 
   /** Call it when another peer has refused a call because the two peers' version histories differ. */

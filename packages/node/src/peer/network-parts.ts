@@ -136,7 +136,7 @@ export async function createNetworkParts(foundation: Foundation) {
     ...{ engine, sync, credentials, store, log },
     onName: () => events.emit('statusChanged')
   })
-  for (const event of ['announcement', 'stateChanged'] as const) events.on(event, () => details.changed())
+  events.on('stateChanged', () => details.changed())
   trust.onChange(() => details.changed())
   function fetchDescriptors(): void {
     if (trust.missingDescriptors().length === 0 && !credentials.isPrivate()) return
@@ -178,7 +178,7 @@ export async function createNetworkParts(foundation: Foundation) {
     )
   const histories = new HistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
   events.on('announcement', ({ peer, running, versions }) => {
-    if (overlay.connected().has(peer)) histories.check(peer, [running, ...versions])
+    if (histories.differs([running, ...versions]) && overlay.connected().has(peer)) histories.refused(peer)
   })
   const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
 
