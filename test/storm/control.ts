@@ -34,7 +34,10 @@ export function createController(world: World, at: number, isOwnOnly = false): P
       input: (fact: Fact) => peer.input(fact),
       kept: async () => world.pass(10_000)
     },
-    reporter: { status: () => ({ ...world.status(peer), expiries: [] }) },
+    reporter: {
+      ownVersions: () => world.status(peer).versions,
+      status: () => ({ ...world.status(peer), expiries: [] })
+    },
     history: { signersOf: () => [], failureAt: () => undefined, movedMs: () => 0 },
     credentials: { mindsOnlyItself: () => isOwnOnly },
     admission: { ownAdmission: () => certificate },

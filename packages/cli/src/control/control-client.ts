@@ -96,7 +96,9 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       peers: await peers()
     }),
     overview: (): Promise<Overview> => ask('GET', '/v1/overview'),
-    rollOut: (version?: number): Promise<RollOut> => ask('GET', `/v1/roll-out?${toQuery({ version })}`),
+    /** Lists all members by default. A peer of Instar 0.4.0 ignores `limit`. */
+    rollOut: (version?: number, limit = Number.MAX_SAFE_INTEGER): Promise<RollOut> =>
+      ask('GET', `/v1/roll-out?${toQuery({ version, limit })}`),
     why: (peer?: string, limit = 20): Promise<Why> => ask('GET', `/v1/why?${toQuery({ limit, peer })}`),
     names: async () => (await ask<{ names: Record<string, string> }>('GET', '/v1/names')).names,
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,

@@ -108,6 +108,7 @@ function register(
         release: releaseOf(request.raw),
         signal: signalOf(reply)
       })
+      if (given instanceof Buffer) reply.type('application/json; charset=utf-8')
       if (route.untilEnded !== true) return given
       reply.hijack()
       const { raw } = reply

@@ -24,7 +24,8 @@ import { type PeerConfiguration, fixedChannelError } from '../settings/options.j
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
-import { pageOfPeers, shownNames, withNames } from '../status/known-peers.js'
+import { pageOfPeers, withNames } from '../status/known-peers.js'
+import { ShownNames } from '../status/shown-names.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
 import type { Exceptions } from '../status/exceptions.js'
@@ -114,6 +115,7 @@ export class PeerController {
   readonly #init: PeerControllerInit
   readonly #serviceConfig: ConfigControl
   readonly #upload: BundleUpload
+  readonly #names = new ShownNames()
   #execsCount = 0
 
   constructor(init: PeerControllerInit) {
@@ -138,9 +140,11 @@ export class PeerController {
   }
 
   /** Describes the roll-out of a version, by default the newest. @throws InstarError `UnknownVersion` */
-  rollOut(version = Math.max(1, this.#init.engine.state.log.length)): RollOut {
-    assertKnown(this.#init.engine, version)
-    return rollOutOf(this.#knowledge(), version)
+  rollOut(version = Math.max(1, this.#init.engine.state.log.length), peersMax = Infinity): RollOut {
+    const { engine, history, reporter } = this.#init
+    assertKnown(engine, version)
+    const status = { versions: reporter.ownVersions() }
+    return rollOutOf({ state: engine.state, now: readNow(), status, history }, version, peersMax)
   }
 
   /** Returns what this peer has seen of a roll-out, with the steps of the given peers. */
@@ -416,7 +420,7 @@ export class PeerController {
 
   /** Returns the text to show for each known peer, by its id. */
   names(): Record<string, string> {
-    return shownNames(this.#init.engine.state, readNow(), this.#init.details)
+    return this.#names.list(this.#init.engine.state, readNow(), this.#init.details)
   }
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */

@@ -45,10 +45,11 @@ interface TypedRoute<
   readonly query?: Query
   readonly body?: Body
   readonly answer: Answer
+  /** A `Buffer` is an answer that is already encoded as JSON. */
   readonly handle: (
     control: PeerControl,
     input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>
-  ) => Answered<Component<Answer>> | Promise<Answered<Component<Answer>>>
+  ) => Buffer | Answered<Component<Answer>> | Promise<Answered<Component<Answer>>>
 }
 
 /** Defines a route. The compiler checks that the handler fits the schemas. The handler gets only valid input. */

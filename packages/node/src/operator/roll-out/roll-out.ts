@@ -1,6 +1,5 @@
 import {
   reportsTrouble,
-  admittedPeers,
   defined,
   entryOf,
   haltOrForkOf,
@@ -10,7 +9,6 @@ import {
   durationWords,
   upgradeWords,
   versionStates,
-  isLive,
   updateAt,
   updateWords,
   versionInUse,
@@ -36,12 +34,17 @@ import {
   untestedWords,
   versionWords,
   detailOf,
-  phaseForUsers
+  phaseForUsers,
+  currentReason,
+  isWaitOutdated
 } from '../status/status-words.js'
-import { withUpdate, takesPart } from '../status/updates-shown.js'
+import { countEntries } from '../status/cohorts.js'
+import { selectFirst } from '../status/select-first.js'
+import { withUpdate } from '../status/updates-shown.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
-import { wavesOf, type Participant } from './waves.js'
+import { listMembers, toParticipants, type MemberEntry, type Members, type Participants } from './participants.js'
+import { forecastWaves, type WavePart } from './waves.js'
 
 /** All that a peer knows at one moment. */
 export interface Knowledge {
@@ -51,23 +54,21 @@ export interface Knowledge {
   readonly history: HistoryRecorder
 }
 
-type Member = Pick<Participant, 'peer' | 'announced' | 'reachable'>
-type Row = Participant & Omit<RollOutPeer, 'wave'>
+type OwnKnowledge = Omit<Knowledge, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
 
 /** Any peer can announce that it waits for centuries. An end beyond this time is not shown. */
 const foreseenMsMax = 400 * 86_400_000
 
 const byUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
 
-/** Describes a known version, and how far it has come at this peer and at all members. */
-export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
+/** Describes a known version, and how far it has come. Counts all members, and lists the `peersMax` most urgent ones and this peer. */
+export function rollOutOf(knowledge: OwnKnowledge, version: number, peersMax = Infinity): RollOut {
   const { state, now, history } = knowledge
   const { descriptor } = entryOf(state.log, version)
-  const members = membersOf(knowledge)
-  const rows = rowsOf(knowledge, members, version)
+  const rows = toParticipants(state.log, listMembers(state, now), version)
   const { outcome, summary } = outcomeOf(state, rows, version)
-  const { indexes, endMs } = wavesOf(state, version, rows, now.wallMs)
-  const counts = versionStates.map(each => [each, rows.filter(row => row.state === each).length])
+  const { parts, endMs } = forecastWaves(state, version, rows, now.wallMs, peer => history.movedMs(peer, version))
+  const counts = versionStates.map(each => [each, countEntries(rows.filter(row => row.state === each))])
   return {
     version,
     title: descriptor.title,
@@ -80,9 +81,8 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
     summary,
     ...(outcome === 'underWay' && endMs < now.wallMs + foreseenMsMax && { expectedEnd: new Date(endMs).toISOString() }),
     states: Object.fromEntries(counts) as RollOut['states'],
-    peers: rows
-      .map(({ announced: _, sinceMs: _since, ...row }) => ({ ...row, wave: indexes.get(row.peer) ?? 0 }))
-      .sort((a, b) => byUrgency.indexOf(a.state) - byUrgency.indexOf(b.state) || a.wave - b.wave),
+    waves: countByWave(parts),
+    peers: selectUrgent(parts, state.config.peer, peersMax).map(each => describeMember(knowledge, each, version)),
     actions: actionsFor(state, version, now),
     commands: commandsFor(state, version, outcome)
   }
@@ -91,7 +91,7 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
 /** Sums up the state of the network, and lists its releases. */
 export function overviewOf(knowledge: Knowledge): Overview {
   const { state, status } = knowledge
-  const members = membersOf(knowledge)
+  const members = listMembers(knowledge.state, knowledge.now)
   const runners = Map.groupBy(
     members.filter(each => hasService(each.announced)),
     ({ announced }) => announced.running.version
@@ -101,9 +101,9 @@ export function overviewOf(knowledge: Knowledge): Overview {
     version,
     title,
     createdAt,
-    runBy: instar
-      ? members.filter(each => each.announced.instar === instar.release).length
-      : (runners.get(version)?.length ?? 0),
+    runBy: countEntries(
+      instar ? members.filter(each => each.announced.instar === instar.release) : (runners.get(version) ?? [])
+    ),
     ...defined({ stop: stopWords(state, version) })
   }))
   const isOwn = ({ version }: { version: number }): boolean =>
@@ -122,7 +122,7 @@ export function overviewOf(knowledge: Knowledge): Overview {
 
 /** Returns the versions whose roll-out is paused because of failures or inconclusive results. */
 export function pausedVersions(knowledge: Knowledge): number[] {
-  const members = membersOf(knowledge)
+  const members = listMembers(knowledge.state, knowledge.now)
   const { state, status } = knowledge
   const floor = hasService(status)
     ? status.floor
@@ -138,54 +138,77 @@ function channelsShown(descriptor: Descriptor): { channels?: string[] } {
 }
 
 /** The trouble of another channel is no alarm for this peer's operator. */
-function outcomeInOwnChannel(knowledge: Knowledge, members: readonly Member[], version: number) {
+function outcomeInOwnChannel(knowledge: Knowledge, members: readonly Members[], version: number) {
   const { state } = knowledge
   const isUpdate = updateAt(state.log, version) !== undefined
   const own = members.filter(({ announced }) => isUpdate || isOfOwnChannel(state, announced))
-  return outcomeOf(state, rowsOf(knowledge, own, version), version)
+  return outcomeOf(state, toParticipants(state.log, own, version), version)
 }
 
-/** Returns this peer and the admitted peers. Announcements of other peers do not count (R21). */
-function membersOf({ state, now }: Knowledge): Member[] {
-  const others = admittedPeers(state, now).map(entry => ({
-    peer: entry.announcement.peer,
-    announced: entry.announcement,
-    reachable: isLive(entry)
-  }))
-  const { announcedWithOutput: announced, config } = state
-  return announced === undefined ? others : [{ peer: config.peer, announced, reachable: true }, ...others]
+function countByWave(parts: readonly WavePart[]): NonNullable<RollOut['waves']> {
+  const waves: RollOut['waves'] = []
+  for (const { wave, cohort, entries } of parts) {
+    const counts = (waves[wave] ??= {})
+    counts[cohort.state] = (counts[cohort.state] ?? 0) + entries.length
+  }
+  return waves
 }
 
-function rowsOf({ state: { log }, status, history }: Knowledge, members: readonly Member[], version: number): Row[] {
-  const here = status.versions.find(each => each.version === version && supersededWords(log, version) === undefined)
-  return members
-    .filter(each => takesPart(log, each.announced, version))
-    .map(({ peer, reachable, ...member }) => {
-      const announced = withUpdate(log, member.announced, version)
-      const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
-      // This peer knows more about itself than it announces, such as the progress of a download.
-      const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
-      const first = state === 'waiting' ? versionInFront(announced, version) : undefined
-      const behind = first && `version ${first.version} comes first (${detailOf(first) ?? phaseWords(first.phase)})`
-      return {
-        peer,
-        announced,
-        class: announced.class,
-        running: versionInUse(log, announced.running.version, announced.instar),
-        state,
-        reachable,
-        sinceMs: history.movedMs(peer, version),
-        ...defined({
-          channel: announced.channel,
-          detail: behind || own || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
-          waitsFor: first ? `version ${first.version}` : state === 'waiting' ? waitWords(announced, version) : undefined
-        })
-      }
+interface Selected {
+  readonly part: WavePart
+  readonly entry: MemberEntry
+}
+
+/** Returns the first members by state, wave and id. This peer comes first among its equals, and is added if it is not among the first. */
+function selectUrgent(parts: readonly WavePart[], self: string, countMax: number): Selected[] {
+  const select = (part: WavePart): Selected[] => part.entries.map(entry => ({ part, entry }))
+  const sortKey = ({ entry: { announcement } }: Selected): string =>
+    announcement.peer === self ? '' : announcement.peer
+  const byRank = Map.groupBy(parts, ({ cohort, wave }) => byUrgency.indexOf(cohort.state) * parts.length + wave)
+  const selected: Selected[] = []
+  for (const [, equals] of [...byRank].sort(([a], [b]) => a - b)) {
+    const room = countMax - selected.length
+    if (room <= 0) break
+    for (const each of selectFirst(equals.flatMap(select), room, (a, b) => (sortKey(a) < sortKey(b) ? -1 : 1)))
+      selected.push(each)
+  }
+  const own = parts.find(each => each.entries[0]?.announcement.peer === self)
+  return own === undefined || selected.some(each => each.part === own) ? selected : [...selected, ...select(own)]
+}
+
+function describeMember(
+  { state: peerState, status, history }: OwnKnowledge,
+  { entry, part }: Selected,
+  version: number
+): RollOutPeer {
+  const { log, config } = peerState
+  const announced = withUpdate(log, entry.announcement, version)
+  const { peer } = announced
+  const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
+  const listed = announced.versions.find(each => each.version === version)
+  // This peer knows more about itself than it announces, such as the progress of a download.
+  const knowsMore = peer === config.peer && state !== 'committed' && supersededWords(log, version) === undefined
+  const here = knowsMore && status.versions.find(each => each.version === version)
+  const reason = (here && versionWords(here)) || (state === 'waiting' && listed && currentReason(peerState, listed))
+  const first = state === 'waiting' ? versionInFront(announced, version) : undefined
+  const behind = first && `version ${first.version} comes first (${detailOf(first) ?? phaseWords(first.phase)})`
+  return {
+    peer,
+    class: announced.class,
+    running: versionInUse(log, announced.running.version, announced.instar),
+    state,
+    reachable: part.cohort.reachable,
+    wave: part.wave,
+    ...defined({
+      channel: announced.channel,
+      detail: behind || reason || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
+      waitsFor: first ? `version ${first.version}` : state === 'waiting' ? waitWords(peerState, listed) : undefined
     })
+  }
 }
 
 /** Returns the earlier version because of which a peer does not go on with this one (R4). */
-function versionInFront({ versions, running }: Row['announced'], version: number) {
+function versionInFront({ versions, running }: Participants['announced'], version: number) {
   const { phase, reason } = versions.find(each => each.version === version) ?? {}
   if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
   return versions.find(
@@ -193,7 +216,7 @@ function versionInFront({ versions, running }: Row['announced'], version: number
   )
 }
 
-function committedWords({ differences, untested }: Row['announced'], version: number): string | undefined {
+function committedWords({ differences, untested }: Participants['announced'], version: number): string | undefined {
   if (differences?.version === version) return differences.text
   return untested === version ? untestedWords : undefined
 }
@@ -207,8 +230,9 @@ const awaited = {
   condition: undefined
 }
 
-function waitWords({ versions }: Member['announced'], version: number): string | undefined {
-  const { phase = 'known', wait, code } = versions.find(each => each.version === version) ?? {}
+function waitWords(state: Readonly<PeerState>, listed: Participants['listed']): string | undefined {
+  if (listed !== undefined && isWaitOutdated(state, listed)) return 'its wave'
+  const { phase = 'known', wait, code } = listed ?? {}
   if (code === 'approval') return awaited.approval
   if (wait === undefined) return phase === 'known' || phase === 'fetching' ? 'the download' : undefined
   const [first, second] = wait.kind === 'peers' ? (wait.for ?? []) : []
@@ -221,7 +245,7 @@ function stopWords(state: Readonly<PeerState>, version: number): string | undefi
 
 function outcomeOf(
   state: Readonly<PeerState>,
-  rows: readonly Row[],
+  rows: readonly Participants[],
   version: number
 ): Pick<RollOut, 'outcome' | 'summary'> {
   const update = updateAt(state.log, version)
@@ -229,10 +253,13 @@ function outcomeOf(
   const name = update
     ? `Instar ${update.release} (version ${version})`
     : `Version ${version}${channels === undefined ? '' : ` (${channels.join(', ')})`}`
-  const of = (some: readonly Row[]): string => `${some.length} of ${plural(rows.length, 'peer')}`
+  const total = countEntries(rows)
+  const of = (some: readonly Participants[]): string => `${countEntries(some)} of ${plural(total, 'peer')}`
   const stop = stopWords(state, version)
   if (stop !== undefined) {
-    const running = rows.filter(each => (update ? each.announced.instar === update.release : each.running === version))
+    const running = rows.filter(({ announced: { instar, running } }) =>
+      update ? instar === update.release : versionInUse(state.log, running.version, instar) === version
+    )
     const where = running.length === 0 ? 'no peer runs it' : `it still runs at ${of(running)}`
     return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }
   }
@@ -242,11 +269,11 @@ function outcomeOf(
   const failed = rows.filter(each => each.state === 'failed')
   const failedAt = namesOf(failed)
   // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
-  const isCounted = (row: Row): boolean =>
+  const isCounted = (row: Participants): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
   // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
-  const waitsForFailures = ({ announced, reachable, state }: Row): boolean =>
+  const waitsForFailures = ({ announced, reachable, state }: Participants): boolean =>
     reachable &&
     state !== 'failed' &&
     announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
@@ -258,14 +285,18 @@ function outcomeOf(
   )
   const waiting = rows.filter(each => each.state === 'waiting')
   // Peers that have all caught the version do not wait for each other.
-  const areAllCaught = waiting.length > 0 && waiting.every(each => inconclusive.includes(each))
+  const areAllCaught =
+    waiting.length > 0 && inconclusive.filter(each => each.state === 'waiting').length === waiting.length
   if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))
     return {
       outcome: 'paused',
       summary: `${name} is inconclusive at ${namesOf(inconclusive)}, so its roll-out is paused.`
     }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
-  const asking = rows.filter(each => each.announced.asks && each.waitsFor === awaited.approval)
+  const asking = waiting.filter(
+    ({ announced, listed }) =>
+      announced.asks && !versionInFront(announced, version) && waitWords(state, listed) === awaited.approval
+  )
   const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${namesOf(asking)}`
   const undecided = rows.filter(({ announced }) =>
     announced.versions.some(each => each.version === version && each.doubt !== undefined)
@@ -276,13 +307,20 @@ function outcomeOf(
       outcome: 'underWay',
       summary: `${name} is ${standing}: it is committed at ${of(committed)}${failures}${approvals}.`
     }
-  if (failed.length > committed.length) return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
-  const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)
+  if (countEntries(failed) > countEntries(committed))
+    return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
+  const where = committed.length === rows.length && total > 1 ? `all ${total} peers` : of(committed)
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
 }
 
-function namesOf(rows: readonly Row[]): string {
-  return rows.length > 2 ? plural(rows.length, 'peer') : rows.map(each => shortPeer(each.peer)).join(' and ')
+function namesOf(rows: readonly Participants[]): string {
+  const count = countEntries(rows)
+  if (count > 2) return plural(count, 'peer')
+  return rows
+    .flatMap(row => row.entries.map(each => each.announcement.peer))
+    .sort()
+    .map(shortPeer)
+    .join(' and ')
 }
 
 function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['upgrades'] {

@@ -6,52 +6,60 @@ import {
   findLineage,
   introductionMs,
   limitedGroups,
-  placeOf,
+  toPlaced,
   sortIntoWaves,
   upgradeAt,
   upgradeOrderOf,
   waveOverheadMs,
-  type AnnouncementContent,
   type ClassUpgrade,
   type Group,
+  type WavePeer,
   type PeerState,
-  type VersionState,
   updateAt,
   traitsOf,
   channelOf
 } from '@instar/core'
-
-/** A member, and where a version stands there. */
-export interface Participant {
-  readonly peer: string
-  readonly announced: AnnouncementContent
-  readonly reachable: boolean
-  readonly state: VersionState
-  /** When the peer has entered its state, if that is known. */
-  readonly sinceMs: number | undefined
-}
+import { countEntries } from '../status/cohorts.js'
+import type { MemberEntry, Participants } from './participants.js'
 
 /** The end is unknown if more than this share of a class waits for something other than a time or other peers. */
 const openEndedShare = 0.1
 
-/**
- * Returns the index of each peer's wave within its class, and when the last wave should end. That time is Infinity if it depends on people.
- */
-export function wavesOf(
+/** Returns when a peer has entered its state, if that is known. */
+type SinceMs = (peer: string) => number | undefined
+
+/** The members of one cohort in one wave. */
+export interface WavePart {
+  readonly cohort: Participants
+  /** The index of the wave within its class. It is 0 for members that are in no wave. */
+  readonly wave: number
+  readonly entries: readonly MemberEntry[]
+}
+
+/** Divides the participants by their waves, and says when the last wave should end. That time is Infinity if it depends on people. */
+export function forecastWaves(
   { log, slots }: Readonly<PeerState>,
   version: number,
-  participants: readonly Participant[],
-  nowMs: number
-) {
+  participants: readonly Participants[],
+  nowMs: number,
+  sinceMs: SinceMs
+): { parts: WavePart[]; endMs: number } {
   const { chainId } = entryOf(log, version)
-  const indexes = new Map<string, number>()
-  let endMs = nowMs
+  const divided = new Map<Participants, WavePart[]>()
+  const divide = (cohorts: readonly Participants[], { strategy }: ClassUpgrade['schedule']) => {
+    const peers: ShownPeer[] = []
+    for (const cohort of cohorts) addShownPeers(peers, cohort, chainId, version === log.length)
+    const waves = sortIntoWaves(upgradeOrderOf(strategy), peers).map(toParts)
+    for (const [cohort, parts] of Map.groupBy(waves.flat(), each => each.cohort)) divided.set(cohort, parts)
+    return { peers, waves }
+  }
+  const listParts = () =>
+    participants.flatMap(cohort => divided.get(cohort) ?? { cohort, wave: 0, entries: cohort.entries })
   const update = updateAt(log, version)
   if (update !== undefined) {
-    const peers = participants.filter(each => each.state !== 'stopped').map(each => toShownPeer(each, version, chainId))
-    const waves = sortIntoWaves(upgradeOrderOf(update.schedule.strategy), peers)
-    for (const [index, wave] of waves.entries()) for (const { peer } of wave) indexes.set(peer, index)
-    return { indexes, endMs: endOf(waves, update, slots.signed, nowMs) }
+    const cohorts = participants.filter(each => each.state !== 'stopped')
+    const { waves } = divide(cohorts, update.schedule)
+    return { parts: listParts(), endMs: endOf(waves, update, slots.signed, nowMs, sinceMs) }
   }
   const byUpgrade = Map.groupBy(participants, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
@@ -61,56 +69,86 @@ export function wavesOf(
   const rollOuts = [...byUpgrade].flatMap(([upgrade, all]) =>
     [...Map.groupBy(all, each => channelOf(each.announced)).values()].map(members => ({ upgrade, members }))
   )
+  let endMs = nowMs
   for (const { upgrade, members } of rollOuts) {
     if (upgrade?.oldClass === undefined) continue
-    const peers = members.map(each => toShownPeer(each, version, chainId))
-    const waves = sortIntoWaves(upgradeOrderOf(upgrade.schedule.strategy), peers)
-    for (const [index, wave] of waves.entries()) for (const { peer } of wave) indexes.set(peer, index)
-    const groups = limitedGroups(slots.signed, traitsOf(upgrade).isReplicated ? members.map(each => each.peer) : [])
-    const punctual = peers.filter(each => each.status !== 'late')
-    endMs = Math.max(endMs, endOf(waves, upgrade, groups, nowMs + introductionMs(upgrade, punctual)))
+    const { peers, waves } = divide(members, upgrade.schedule)
+    const groups = limitedGroups(slots.signed, traitsOf(upgrade).isReplicated ? listIds(members) : [])
+    const isIntroduced = members.every(each => toWaveStatus(each) !== 'waiting')
+    const punctual = isIntroduced ? [] : peers.filter(each => each.status !== 'late')
+    endMs = Math.max(endMs, endOf(waves, upgrade, groups, nowMs + introductionMs(upgrade, punctual), sinceMs))
   }
-  return { indexes, endMs }
+  return { parts: listParts(), endMs }
 }
 
-type ShownPeer = ReturnType<typeof toShownPeer>
+interface ShownPeer extends WavePeer {
+  readonly cohort: Participants
+  readonly entry: MemberEntry
+}
 
-function toShownPeer({ announced, ...member }: Participant, version: number, chainId: string) {
-  const { labels = {}, groups, versions } = announced
-  const { wait, isBlocked = false, phase = 'known' } = versions.find(each => each.version === version) ?? {}
-  const isWaiting = member.state === 'waiting'
-  const isLoaded = !isWaiting || comparePhases(phase, 'introduced') >= 0
+function addShownPeers(peers: ShownPeer[], cohort: Participants, chainId: string, isNewest: boolean): void {
+  const status = toWaveStatus(cohort)
+  cohort.entries.forEach(entry => {
+    const { peer, labels = {}, groups } = entry.announcement
+    const placed = toPlaced(peer, chainId, entry.placed)
+    // A look at an old release must not displace the positions that the rules use.
+    if (isNewest && placed !== entry.placed) entry.placed = placed
+    peers.push({ peer, place: placed.place, labels, groups, status, cohort, entry })
+  })
+}
+
+function toWaveStatus({ state, listed, reachable }: Participants): WavePeer['status'] {
+  if (state !== 'waiting') return 'passed'
+  if (listed?.isBlocked || !reachable) return 'late'
+  return comparePhases(listed?.phase ?? 'known', 'introduced') >= 0 ? 'passed' : 'waiting'
+}
+
+function toParts(peers: readonly ShownPeer[], wave: number): WavePart[] {
+  const byCohort = Map.groupBy(peers, each => each.cohort)
+  return [...byCohort].map(([cohort, some]) => ({ cohort, wave, entries: some.map(each => each.entry) }))
+}
+
+function listIds(parts: ReadonlyArray<Pick<WavePart, 'entries'>>): string[] {
+  return parts.flatMap(part => part.entries.map(each => each.announcement.peer))
+}
+
+/** Returns when a waiting member can start at the earliest, or Infinity if that is unknown. */
+function earliestStartMs({ listed }: Participants): number {
+  const { wait, isBlocked = false, phase = 'known' } = listed ?? {}
   const isInLine = !isBlocked && comparePhases(phase, 'rehearsing') >= 0 && (wait?.kind ?? 'peers') === 'peers'
-  return {
-    ...{ ...member, labels, groups, place: placeOf(member.peer, chainId) },
-    status: isWaiting && (isBlocked || !member.reachable) ? 'late' : isLoaded ? 'passed' : 'waiting',
-    earliestMs: wait?.untilMs ?? (isInLine ? 0 : Infinity)
-  } as const
+  return wait?.untilMs ?? (isInLine ? 0 : Infinity)
 }
 
 /** Adds one trial for each wave that is left, or more if the limit of a group lets only a part of the wave go at once. */
 function endOf(
-  waves: readonly ShownPeer[][],
+  waves: readonly WavePart[][],
   { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
   groups: readonly Group[],
-  fromMs: number
+  fromMs: number,
+  sinceMs: SinceMs
 ): number {
   const trialMs = Math.max(stableMs, caughtUpMsOf({ program })) + waveOverheadMs
-  const peers = waves.flat()
-  const isLeft = ({ reachable, state }: ShownPeer): boolean => reachable && state === 'waiting'
-  const left = peers.filter(isLeft)
-  if (left.filter(each => each.earliestMs === Infinity).length > openEndedShare * peers.length) return Infinity
-  const silent = new Set(peers.filter(each => !each.reachable).map(each => each.peer))
+  const parts = waves.flat()
+  const isLeft = ({ cohort }: WavePart): boolean => cohort.reachable && cohort.state === 'waiting'
+  const left = parts.filter(isLeft)
+  const openEnded = left.filter(each => earliestStartMs(each.cohort) === Infinity)
+  if (countEntries(openEnded) > openEndedShare * countEntries(parts)) return Infinity
+  // Only the limits of groups need ids.
+  const toIds = (some: readonly WavePart[]) => new Set(groups.length === 0 ? [] : listIds(some))
+  const silent = toIds(parts.filter(each => !each.cohort.reachable))
   let endMs = fromMs
   for (const wave of waves) {
-    const ids = new Set(wave.filter(isLeft).map(each => each.peer))
+    const ids = toIds(wave.filter(isLeft))
     const rounds = groups.map(({ members, limit }) => {
       const { length } = members.filter(peer => ids.has(peer))
       return length && Math.ceil(length / Math.max(0, limit - members.filter(peer => silent.has(peer)).length))
     })
     const [startMs, waveMs] = [endMs, Math.max(1, ...rounds) * trialMs]
-    for (const { state, sinceMs = fromMs, earliestMs } of wave.filter(each => each.reachable)) {
-      if (state === 'trial' || state === 'upgrading') endMs = Math.max(endMs, sinceMs + trialMs)
+    for (const { cohort, entries } of wave.filter(each => each.cohort.reachable)) {
+      const [{ state }, earliestMs] = [cohort, earliestStartMs(cohort)]
+      if (state === 'trial' || state === 'upgrading')
+        for (const { announcement } of entries)
+          endMs = Math.max(endMs, (sinceMs(announcement.peer) ?? fromMs) + trialMs)
       if (state === 'waiting' && earliestMs < Infinity) endMs = Math.max(endMs, Math.max(startMs, earliestMs) + waveMs)
     }
   }

@@ -74,7 +74,13 @@ export const rollOutSchema = z.object({
   summary: z.string().describe('One sentence on the state of the roll-out.'),
   expectedEnd: isoTime.optional().describe('An estimate. Absent if the roll-out is over, or depends on people.'),
   states: z.record(z.enum(versionStates), count).describe('The number of members in each state.'),
-  peers: z.array(rollOutPeerSchema).describe('This peer and all members. Failed and upgrading peers come first.'),
+  waves: z
+    .array(z.partialRecord(z.enum(versionStates), count))
+    .optional()
+    .describe('The same numbers for each wave, without zeros. Absent before Instar 0.5.0.'),
+  peers: z
+    .array(rollOutPeerSchema)
+    .describe('The first `limit` members, and this peer. Failed and upgrading peers come first.'),
   actions: z.array(actionSchema).describe('What the operator of this peer can do with the version now.'),
   commands: z.array(suggestedCommandSchema).describe('What the holders of keys can do now. Contains no foreign text.')
 })
@@ -84,7 +90,9 @@ const stepSchema = z.object({ at: isoTime, kind: stepKindSchema, detail: z.strin
 export const historySchema = z.object({
   shares: z
     .array(z.object({ at: isoTime, peers: z.record(z.string(), count) }))
-    .describe('How many members ran each version, from the first step of the roll-out to the last.'),
+    .describe(
+      'How many members ran each version, from the first step of the roll-out to the last. It counts at most 1,000 members.'
+    ),
   steps: z
     .record(z.string(), z.array(stepSchema))
     .describe('The steps of the requested peers, by their ids. Each peer reports its own times.')

@@ -10,6 +10,7 @@ import {
 import { admissionOf, freshUntilMs, lacksRevocations, rolesToSign, type TrustState } from '@instar/signer'
 import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
+import { selectFirst } from './select-first.js'
 
 // The one list of everything that expires. An entry is due a month before it expires, and stays due until a person renews or removes it.
 // The timestamp is different, because each release renews it. It is due only while a version needs it.
@@ -73,7 +74,7 @@ function limitedMembers({ roster, config }: Readonly<PeerState>, own: Admission)
     const { fromMs, untilMs } = admission
     limited.push({ peer: announcement.peer, untilMs, aheadMs: leadMsOf(untilMs - fromMs) })
   }
-  return limited.sort((a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs)).slice(0, membersListedMax)
+  return selectFirst(limited, membersListedMax, (a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs))
 }
 
 const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {

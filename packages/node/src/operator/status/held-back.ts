@@ -18,15 +18,16 @@ import {
   wholeWords,
   isOffPath,
   adviceHere,
-  admittedPeers,
+  byPeer,
+  type Announcement,
   announcedProblems,
-  isLive,
   isOfOwnChannel,
   isBlocking,
   problemsHere,
   type Problem
 } from '@instar/core'
 import type { FetchProgress } from '@instar/network'
+import { countEntries, splitIntoCohorts, type Cohort } from './cohorts.js'
 import { revokeCommand, noticeableShare } from './silent-peers.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
@@ -87,24 +88,37 @@ export function bundleProblems(
 }
 
 /** Reports the live peers that make no progress: those for which this peer waits, and those whose machine needs a person. */
-export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): ProblemRecord[] {
+export function stuckPeerProblems(
+  state: Readonly<PeerState>,
+  now: Now,
+  waits: readonly PeerWait[],
+  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
+): ProblemRecord[] {
   const stuck = stuckPeers(state, now, waits).map(({ version, peer }) => {
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
     return { version, peer, cause: reason }
   })
-  const members = admittedPeers(state, now).filter(each => isLive(each) && isOfOwnChannel(state, each.announcement))
-  const blocked = members.flatMap(({ announcement: { peer, versions } }) => {
-    // Behind a closed gate, a peer announces the reason of that gate.
-    const problems = versions.filter(each => each.wait === undefined).flatMap(announcedProblems)
-    const problem = problems.find(each => isBlocking(each.code))
-    return problem === undefined ? [] : { ...problem, peer }
-  })
-  const found = stuck.length > 0 || blocked.length < noticeableShare * members.length ? stuck : blocked
+  const found = stuck.length > 0 ? stuck : findBlockedMembers(state, cohorts)
   return found.slice(0, 1).map(({ version, cause }) => {
     const code = found === stuck ? 'stuckElsewhere' : 'blockedElsewhere'
     const peers = found.flatMap(each => (each.version === version ? each.peer : []))
     return toRecord(state, { code, version, peers, cause: announcedClause(wholeWords(cause)) })
   })
+}
+
+/** Returns the live members of this channel whose machine needs a person, sorted by id. Returns none if their share is not noticeable. */
+function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort[]) {
+  const members = cohorts.filter(each => each.isAdmitted && each.isLive && isOfOwnChannel(state, each.announcement))
+  const blocked = members.filter(each => findBlock(each.announcement) !== undefined).flatMap(each => each.entries)
+  if (blocked.length < noticeableShare * countEntries(members)) return []
+  return blocked.sort(byPeer).flatMap(each => findBlock(each.announcement) ?? [])
+}
+
+function findBlock({ peer, versions }: Announcement) {
+  // Behind a closed gate, a peer announces the reason of that gate.
+  const problems = versions.filter(each => each.wait === undefined).flatMap(announcedProblems)
+  const problem = problems.find(each => isBlocking(each.code))
+  return problem && { ...problem, peer }
 }
 
 /** Reports a roll-out that has failed, or that an inconclusive result holds. Every peer reports it, even one that has committed the version. */

@@ -8,7 +8,6 @@ import {
   serves,
   supersederOf,
   exclusionReason,
-  shortPeer,
   isLive,
   silentForMs,
   canRun,
@@ -23,11 +22,13 @@ import {
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
+import { countEntries, splitIntoCohorts, type Cohort } from './cohorts.js'
 import type { MemberDetails } from './member-details.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 import { announcedVersions, runsShown, shownVersions, takesPart } from './updates-shown.js'
-import { phaseForUsers } from './status-words.js'
+import { selectFirst } from './select-first.js'
+import { currentReason, phaseForUsers } from './status-words.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
@@ -50,8 +51,7 @@ export interface PeerSurvey {
 }
 
 /**
- * Counts all known peers, and selects the peers to list in the status. Loops over the peers only a few times, because there can be
- * thousands.
+ * Counts all known peers, and selects the peers to list in the status.
  *
  * @param awaited - the peers that this peer must wait for before it can upgrade (§1) or stop serving an old version (§14)
  */
@@ -59,44 +59,55 @@ export function surveyPeers(
   state: Readonly<PeerState>,
   now: Now,
   contacts: Contacts,
-  awaited: ReadonlySet<string>
+  awaited: ReadonlySet<string>,
+  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
 ): PeerSurvey {
   const { roster } = state
   const { connected } = contacts
   const isWaitedFor = waitedFor(state, awaited)
+  const isFailing = ({ announcement }: Cohort | RosterEntry): boolean =>
+    versionsShown(state, announcement).some(reportsFailure) || announcesCrashLoop(announcement)
+  const lookUp = (peers: readonly string[]) => peers.flatMap(peer => roster.get(peer) ?? [])
+  const neighbours = lookUp([...connected])
 
-  const byKind = Map.groupBy(roster.values(), (entry): Kind => {
+  // A small network is listed in the roster's order, which does not change with the cohorts.
+  const candidates = new Set([
+    ...(roster.size <= namedMax ? roster.values() : []),
+    ...lookUp([...awaited].slice(0, namedMax)),
+    ...neighbours,
+    ...cohorts.flatMap(each => each.entries.slice(0, namedMax))
+  ])
+  const byKind = Map.groupBy(candidates, (entry): Kind => {
     const { announcement } = entry
-    const shown = versionsShown(state, announcement)
     if (exclusionReason(state, entry, now) !== undefined) return 'stranger'
-    if (shown.some(reportsFailure) || announcesCrashLoop(announcement)) return 'failing'
+    if (isFailing(entry)) return 'failing'
     if (isWaitedFor(entry)) return 'waitedFor'
-    if (shown.some(({ phase }) => occupiesLimit(phase))) return 'upgrading'
+    if (versionsShown(state, announcement).some(({ phase }) => occupiesLimit(phase))) return 'upgrading'
     if (!isLive(entry)) return 'silent'
     return connected.has(announcement.peer) ? 'neighbour' : 'other'
   })
+  const peers = pick(byKind).map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
 
-  const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
-  const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
-  let [withoutService, inOtherChannels] = [0, 0]
+  const members = cohorts.filter(each => each.isAdmitted)
+  const live = members.filter(each => each.isLive)
   const spread = new Map<number, Spread>()
   for (const { version, phase } of shownVersions(state))
     if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
-  for (const [kind, entries] of byKind) {
-    for (const entry of entries) {
-      if (connected.has(entry.announcement.peer)) counts.connected++
-      if (kind === 'stranger') continue
-      if (!isLive(entry)) counts.silent++
-      else addTo(spread, state, entry.announcement)
-      if (isLive(entry) && !hasService(entry.announcement)) withoutService++
-      else if (isLive(entry) && !isOfOwnChannel(state, entry.announcement)) inOtherChannels++
-    }
+  for (const cohort of live) addTo(spread, state, cohort)
+  const countLive = (isCounted: (announcement: Announcement) => boolean) =>
+    countEntries(live.filter(each => isCounted(each.announcement))) || undefined
+  const peerCounts = {
+    known: roster.size,
+    admitted: countEntries(members),
+    failing: countEntries(members.filter(isFailing)),
+    silent: countEntries(members) - countEntries(live),
+    connected: neighbours.length,
+    ...defined({
+      withoutService: countLive(each => !hasService(each)),
+      inOtherChannels: countLive(each => hasService(each) && !isOfOwnChannel(state, each))
+    })
   }
-
-  const named = pick(byKind)
-  const peers = named.map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
-  const apart = defined({ withoutService: withoutService || undefined, inOtherChannels: inOtherChannels || undefined })
-  return { peerCounts: { known: roster.size, ...counts, ...apart }, peers, spread }
+  return { peerCounts, peers, spread }
 }
 
 /**
@@ -136,7 +147,11 @@ function versionsShown({ log, running }: Readonly<PeerState>, announcement: Anno
   )
 }
 
-function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
+function addTo(
+  spread: ReadonlyMap<number, Spread>,
+  state: Readonly<PeerState>,
+  { announcement, entries }: Cohort
+): void {
   const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
     const isOwn = isOfOwnChannel(state, announcement) || updateAt(state.log, version) !== undefined
@@ -144,9 +159,9 @@ function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, 
     const progress = versions.find(each => each.version === version)
     const update = updateAt(state.log, version)
     const isRun = update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version
-    if (isRun && progress?.code !== 'skipped') counts.running++
-    if (isRun || running.version >= version || progress !== undefined) counts.known++
-    if (progress !== undefined && reportsFailure(progress)) counts.failing++
+    if (isRun && progress?.code !== 'skipped') counts.running += entries.length
+    if (isRun || running.version >= version || progress !== undefined) counts.known += entries.length
+    if (progress !== undefined && reportsFailure(progress)) counts.failing += entries.length
   }
 }
 
@@ -169,8 +184,8 @@ export function pageOfPeers(
   now: Now,
   { after = '', limit }: PeerQuery
 ): PeerPage {
-  const found = [...state.roster.values()].filter(({ announcement }) => announcement.peer > after).sort(byPeer)
-  const peers = found.slice(0, limit).map(entry => neighbourStatus(state, entry, now, contacts))
+  const found = [...state.roster.values()].filter(({ announcement }) => announcement.peer > after)
+  const peers = selectFirst(found, limit, byPeer).map(entry => neighbourStatus(state, entry, now, contacts))
   const last = peers.at(-1)
   return { peers, ...defined({ next: last === undefined || found.length <= limit ? undefined : last.peer }) }
 }
@@ -180,23 +195,6 @@ type Names = Pick<MemberDetails, 'nameOf'>
 /** Adds the names to a list of peers. The members of a private network announce none, and give them only to support members. */
 export function withNames<List extends { peers: NeighbourStatus[] }>(list: List, names: Names): List {
   return { ...list, peers: list.peers.map(each => ({ ...each, ...defined({ name: names.nameOf(each.peer) }) })) }
-}
-
-/**
- * Returns the text to show for each known peer, by its id. Any peer can announce any name. So the end of the id follows the name, unless
- * the peer is admitted and the only one with this name.
- */
-export function shownNames(state: Readonly<PeerState>, now: Now, names: Names): Record<string, string> {
-  const peers = [...state.roster.values()].map(entry => {
-    const { peer, name = names.nameOf(peer) } = entry.announcement
-    return { peer, name, isMember: exclusionReason(state, entry, now) === undefined }
-  })
-  peers.push({ peer: state.config.peer, name: state.config.name, isMember: true })
-  const shown: Record<string, string> = {}
-  for (const [name = '', namesakes] of Map.groupBy(peers, each => each.name))
-    for (const { peer, isMember } of namesakes)
-      shown[peer] = name !== '' && isMember && namesakes.length === 1 ? name : `${name}${shortPeer(peer)}`
-  return shown
 }
 
 /** Shortens the reasons that a peer has announced. `GET /v1/peers` returns the complete text. */
@@ -246,7 +244,8 @@ function neighbourStatus(
     ...defined({ extraSteps: extraStepsOf(state.log, announcement), coverage: announcement.coverage }),
     ...defined({ served: announcement.served, untested: announcement.untested, differences: announcement.differences }),
     versions: versionsShown(state, announcement).map(each => {
-      const { version, reason, code, doubt, failsCalls } = each
+      const { version, code, doubt, failsCalls } = each
+      const reason = currentReason(state, each)
       const phase = phaseForUsers(each)
       return { version, phase, ...defined({ reason, code, doubt, failsCalls }), ...marksOf(state, each) }
     }),

@@ -14,6 +14,7 @@ import {
 import type { Contacts } from '@instar/network'
 import { failureWords } from '@instar/rpc'
 import { toProblems, type ProblemRecord } from '../schema/problem.js'
+import { countEntries, splitIntoCohorts, type Cohort } from './cohorts.js'
 
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network.
@@ -32,27 +33,31 @@ export function silenceProblems(
   now: Now,
   contacts: Contacts,
   { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] },
-  { isOwnOnly = false } = {}
+  { isOwnOnly = false } = {},
+  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
 ): ProblemRecord[] {
   const { failures } = contacts
   if (!hasJoined(state))
     return failures === undefined || !(contacts.aloneSinceMs !== undefined || waitsForTicketPeer(state))
       ? []
       : toProblems({ alone: `This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}` })
-  const admitted = [...state.roster.values()].filter(entry => isAdmitted(state, entry, now))
+  const members = cohorts.filter(each => each.isAdmitted)
+  const admittedCount = countEntries(members)
   const silent: Silent = new Map()
-  for (const entry of admitted)
-    if (isLost(state, entry, now)) silent.set(entry.announcement.peer, now.wallMs - silentForMs(entry, now.monoMs))
+  for (const entry of members.every(each => each.isLive) ? [] : state.roster.values())
+    if (isLost(state, entry, now) && isAdmitted(state, entry, now))
+      silent.set(entry.announcement.peer, now.wallMs - silentForMs(entry, now.monoMs))
   // If few peers are reachable, the fault is probably local. Do not suggest declaring the others gone.
-  if (contacts.aloneSinceMs !== undefined) return toProblems({ alone: aloneProblem(state, admitted, now, contacts) })
-  if (isOwnOnly) return []
+  if (contacts.aloneSinceMs !== undefined)
+    return toProblems({ alone: aloneProblem(state, admittedCount, now, contacts) })
+  if (isOwnOnly || silent.size === 0) return []
   const unreached = [...silent.keys()]
-  if (unreached.length > (admitted.length + 1) / 2)
+  if (unreached.length > (admittedCount + 1) / 2)
     return toProblems({
       cutOff: `This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`
     })
   const awaited = [...waitProblem(state, waits, silent), ...needProblem(needs, silent)]
-  return [...awaited, ...countProblem(admitted, silent, awaited)].map(({ peers, ...rest }) => ({
+  return [...awaited, ...countProblem(admittedCount, silent, awaited)].map(({ peers, ...rest }) => ({
     ...rest,
     subject: namePeers(peers)
   }))
@@ -69,11 +74,11 @@ interface Awaited extends ProblemRecord {
 
 function aloneProblem(
   { config }: Readonly<PeerState>,
-  admitted: readonly RosterEntry[],
+  admittedCount: number,
   now: Now,
   { aloneSinceMs, failures }: Contacts
 ): string[] {
-  const knowsOthers = admitted.length > 0 || config.namedPeers.size > 0
+  const knowsOthers = admittedCount > 0 || config.namedPeers.size > 0
   if (aloneSinceMs === undefined || !knowsOthers) return []
   if (now.wallMs - aloneSinceMs < config.timing.lostAfterMs) return []
   const tried = failures === undefined ? '' : `: ${failureWords(failures)}`
@@ -114,8 +119,8 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   return [{ code: 'servesSilent', peers, text }]
 }
 
-function countProblem(admitted: readonly RosterEntry[], silent: Silent, awaited: readonly Awaited[]): Awaited[] {
-  if (silent.size < Math.max(1, noticeableShare * admitted.length)) return []
+function countProblem(admittedCount: number, silent: Silent, awaited: readonly Awaited[]): Awaited[] {
+  if (silent.size < Math.max(1, noticeableShare * admittedCount)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
   const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []

@@ -38,7 +38,7 @@ import { HostStatsCache } from './host-stats-cache.js'
 import { withNames } from './known-peers.js'
 import type { MemberDetails } from './member-details.js'
 import { deadLetterProblems, describeStalledCalls, outboxProblems } from './outbox-status.js'
-import { statusOf, type StatusSources } from './status.js'
+import { describeVersions, statusOf, type StatusSources } from './status.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
 import { tooOldProblem } from './updates-shown.js'
@@ -126,7 +126,7 @@ export class StatusReporter {
     ]
     const installation = installationProblem() ?? init.unreadable.problem()
     const sources: StatusSources = {
-      ...this.#stageDetail,
+      ...this.#versionSources(),
       network: config.network,
       isOwnOnly,
       isRefused: init.credentials.isRefused(),
@@ -179,13 +179,24 @@ export class StatusReporter {
         ...expiryProblems(isOwnOnly ? ownExpiries : expiries, wallMs())
       ].filter(each => each !== undefined),
       banned: overlay.banned(),
-      fetches: init.performer.fetches,
-      callers: rpc.received,
-      pausesMs: this.#pausesMs,
-      building: hostStats?.building ?? [],
-      rehearsal: init.stateRehearsals.underWay
+      callers: rpc.received
     }
     return withNames(statusOf(engine.state, sources, readNow()), init.details)
+  }
+
+  /** Returns the versions of the status without counting the other peers, which takes time in a large network. */
+  ownVersions(): PeerStatus['versions'] {
+    return describeVersions(this.#init.engine.state, this.#versionSources(), readNow())
+  }
+
+  #versionSources() {
+    return {
+      ...this.#stageDetail,
+      fetches: this.#init.performer.fetches,
+      pausesMs: this.#pausesMs,
+      building: this.#hostStats.stats?.building ?? [],
+      rehearsal: this.#init.stateRehearsals.underWay
+    }
   }
 
   /** A program writes without the peer, so no write of the peer may fail. Yet a full disk excuses its errors, and prolongs its trial. */

@@ -8,6 +8,8 @@ import {
   sizeWords,
   stateOf,
   supersederOf,
+  type Announcement,
+  type PeerState,
   type Phase,
   type VersionLog
 } from '@instar/core'
@@ -26,6 +28,24 @@ export function versionWords({ phase, reason, code, progress, trial }: VersionSt
 export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
   if (phase === 'halted' && code === 'skipped') return 'superseded'
   return phase === 'halted' && code === 'approval' ? 'waiting' : phase
+}
+
+type AnnouncedWait = Pick<Announcement['versions'][number], 'version' | 'reason' | 'wait'>
+
+/** Whether a member's last announcement names a wave that has passed since. In a large network, members do not announce each new wait. */
+export function isWaitOutdated(
+  { roster, announced, config }: Readonly<PeerState>,
+  { version, reason, wait }: AnnouncedWait
+): boolean {
+  if (wait?.kind !== 'peers' || wait.for === undefined || !/^(wave|peers go) \d/.test(reason ?? '')) return false
+  return wait.for.some(
+    peer => ((peer === config.peer ? announced : roster.get(peer)?.announcement)?.floor ?? 0) >= version
+  )
+}
+
+/** Returns the reason that a member has announced, or general words if that reason is outdated. */
+export function currentReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
+  return isWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
 }
 
 /** Returns the text beside a state. Undefined if the state says it all. */

@@ -60,9 +60,10 @@ import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
 import type { BuildProgress } from '@instar/simulator-runtime/host'
 import type { HostStatus, PeerStatus, VersionStatus } from '../schema/status.js'
+import { splitIntoCohorts } from './cohorts.js'
 import { groupProblems, limitsOf } from './group-status.js'
 import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
-import { marksOf, surveyPeers } from './known-peers.js'
+import { marksOf, surveyPeers, type PeerSurvey } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersion } from './needed-versions.js'
@@ -106,11 +107,12 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
   const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
   const needed = held.needs.map(need => neededVersion(state, now, from.callers, need))
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
-  const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
+  const cohorts = splitIntoCohorts(state, now)
+  const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited, cohorts)
   const problemRecords = [
     ...problemsOf(state, from, now),
-    ...(from.isOwnOnly ? [] : stuckPeerProblems(state, now, held.waits)),
-    ...silenceProblems(state, now, from.contacts, held, from),
+    ...(from.isOwnOnly ? [] : stuckPeerProblems(state, now, held.waits, cohorts)),
+    ...silenceProblems(state, now, from.contacts, held, from, cohorts),
     ...stopProblems(state, from.trust, from)
   ]
   return {
@@ -150,11 +152,12 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     admission: from.admission,
     expiries: from.expiries,
     audit: { ...from.audit },
-    versions: shownVersions(state)
-      .filter(({ phase }) => phase !== 'retired')
-      .map(progress => versionStatus(state, progress, from, now, spread.get(progress.version))),
+    versions: describeVersions(state, from, now, spread),
     needed,
-    ...defined({ keeps: keptForMember(state) }),
+    ...defined({
+      // The search reads all members, and finds only one that is at least two versions behind.
+      keeps: cohorts.some(each => each.announcement.floor < state.running - 1) ? keptForMember(state) : undefined
+    }),
     host: {
       ...from.host,
       plan: state.host.plan?.plan ?? 0,
@@ -178,10 +181,24 @@ function toBanned({ peer, reason, sinceMs, untilMs }: BannedPeer): NonNullable<P
   return { peer, reason, since: new Date(sinceMs).toISOString(), until: new Date(untilMs).toISOString() }
 }
 
+type VersionSources = Pick<StatusSources, 'fetches' | 'pausesMs' | 'building' | 'rehearsal' | keyof StageDetail>
+
+/** Describes the versions that this peer has not retired. Without `spread`, their counts of other peers are 0. */
+export function describeVersions(
+  state: Readonly<PeerState>,
+  from: VersionSources,
+  now: Now,
+  spread?: PeerSurvey['spread']
+): VersionStatus[] {
+  return shownVersions(state)
+    .filter(({ phase }) => phase !== 'retired')
+    .map(progress => versionStatus(state, progress, from, now, spread?.get(progress.version)))
+}
+
 function versionStatus(
   state: Readonly<PeerState>,
   progress: VersionProgress,
-  from: StatusSources,
+  from: VersionSources,
   now: Now,
   spread: VersionStatus['spread'] = { known: 0, running: 0, failing: 0 }
 ): VersionStatus {
@@ -266,7 +283,7 @@ function rehearsedShown({
 function progressShown(
   state: Readonly<PeerState>,
   { version, phase }: VersionProgress,
-  from: StatusSources
+  from: VersionSources
 ): VersionStatus['progress'] {
   // A peer that has just joined downloads the version that it runs.
   const mayDownload = from.fetches.size > 0 && (phase === 'fetching' || version === state.running)

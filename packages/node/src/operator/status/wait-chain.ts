@@ -1,5 +1,6 @@
 import { defined, isAdmitted, type Now, type PeerState } from '@instar/core'
 import type { GateReason } from '../schema/why.js'
+import { isWaitOutdated } from './status-words.js'
 
 /** The maximum length of a reported chain of waiting peers. */
 const chainMax = 5
@@ -26,6 +27,7 @@ export function waitChain(
     const entry = state.roster.get(peer)
     const there = entry?.announcement.versions.find(each => each.version === version)
     if (entry === undefined || there?.reason === undefined || !isAdmitted(state, entry, now)) break
+    if (isWaitOutdated(state, there)) break
     const { phase, reason, wait } = there
     chain.push({ peer, phase, reason, ...defined({ kind: wait?.kind }), ...untilOf(wait) })
     peer = wait?.for?.[0]

@@ -55,7 +55,7 @@ import { revokeCommand, until } from './silent-peers.js'
 import { shownPhase, toTrialStatus } from './status.js'
 import { announcedVersions, shownVersions } from './updates-shown.js'
 import { untilOf, waitChain } from './wait-chain.js'
-import { phaseForUsers } from './status-words.js'
+import { phaseForUsers, currentReason } from './status-words.js'
 
 /**
  * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate lists at most `limit`
@@ -250,7 +250,7 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
     strange === undefined ? '' : ` It is not admitted (${strange}): this peer ignores its announcements in decisions.`
   const lastHeardMs = silentForMs(entry, now.monoMs)
   const versions = announcedVersions(state.log, announcement).map((each): VersionReason => {
-    const [{ version, reason }, phase] = [each, phaseForUsers(each)]
+    const [{ version }, reason, phase] = [each, currentReason(state, each), phaseForUsers(each)]
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
     const standing = isFailurePhase(phase)
       ? `It failed there (${phaseWords(phase)}).`

@@ -10,7 +10,7 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ask, open } from './control-client.js'
 import { createFakePeerControl, someBundle, someStatus } from './fake-peer-control.js'
-import { readControlAccess } from '../../../src/operator/control/control-access.js'
+import { readControlAccess, releaseHeader } from '../../../src/operator/control/control-access.js'
 import { ControlServer } from '../../../src/operator/control/control-server.js'
 import { findControlSocket } from '../../../src/operator/control/control-socket.js'
 import { routes } from '../../../src/operator/control/routes/table.js'
@@ -43,7 +43,7 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   status: ['/v1/status', undefined, 'status'],
   peers: ['/v1/peers?after=12D3&limit=5', undefined, 'peers {"after":"12D3","limit":5}'],
   overview: ['/v1/overview', undefined, 'overview'],
-  rollOut: ['/v1/roll-out?version=2', undefined, 'rollOut 2'],
+  rollOut: ['/v1/roll-out?version=2', undefined, 'rollOut 2 100'],
   history: ['/v1/history?version=2&peers=a,b', undefined, 'history 2 a b'],
   why: ['/v1/why?peer=12D3KooWother', undefined, 'why 12D3KooWother'],
   contract: ['/v1/contract?class=Set&version=1', undefined, 'contract {"class":"Set","version":1,"timeoutMs":10000}'],
@@ -133,6 +133,11 @@ describe('a caller', () => {
     response.resume()
     return response.statusCode
   }
+
+  it('gets all members of a roll-out if it is the command of 0.4.0', async () => {
+    await statusOf('GET', '/v1/roll-out?version=2', await headersOf({ [releaseHeader]: '0.4.0' }))
+    expect(fake.asked).toEqual(['rollOut 2 Infinity'])
+  })
 
   it('without the secret is refused by all routes', async () => {
     const others = ['/v1/events', '/metrics', '/openapi.json', '/nowhere'].map(path => ['GET', path] as const)

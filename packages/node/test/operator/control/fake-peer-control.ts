@@ -153,8 +153,8 @@ export function createFakePeerControl(): FakePeerControl {
       note('overview')
       return someOverview
     },
-    rollOut(version) {
-      note(`rollOut ${version}`)
+    rollOut(version, limit) {
+      note(`rollOut ${version} ${limit}`)
       return someRollOut
     },
     history(version, peers) {

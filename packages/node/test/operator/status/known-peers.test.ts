@@ -1,7 +1,9 @@
 import { defined, createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { contentAt } from '../../../../network/test/peers.js'
 import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { ShownNames } from '../../../src/operator/status/shown-names.js'
 import { certificate } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 10 ** 9 }
@@ -126,4 +128,21 @@ test('shows a past failure of a version that is still pending here, so that `ins
   expect(versionsShown()).toEqual(pastFailures)
   state.running = 3
   expect(versionsShown()).toEqual([{ version: 2, phase: 'superseded' }])
+})
+
+test('the kept names follow each change of the roster', () => {
+  const change = fc.tuple(fc.constantFrom('a', 'b', 'c'), fc.constantFrom('ann', 'ben', undefined, null), fc.boolean())
+  const details = { nameOf: () => undefined }
+  fc.assert(
+    fc.property(fc.array(change), changes => {
+      const [state, names] = [stateOf(), new ShownNames()]
+      for (const [peer, name, isStranger] of changes) {
+        if (name === null) state.roster.set(`${peer} 0001`, undefined)
+        else hear(state, peer, 1, { announces: { name }, isStranger })
+        const shown = names.list(state, now, details)
+        expect(shown).toEqual(new ShownNames().list(state, now, details))
+        expect(names.list(state, now, details)).toBe(shown)
+      }
+    })
+  )
 })

@@ -1,3 +1,4 @@
+import { canRun } from '@instar/core'
 import * as z from 'zod'
 import { defineRoute, type ControlRoute } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'
@@ -42,10 +43,20 @@ export const observeRoutes: readonly ControlRoute[] = [
     method: 'GET',
     path: '/v1/roll-out',
     name: 'rollOut',
-    summary: 'A release, its state and wave at each member, and what people can do about it now.',
-    query: z.object({ version: version.optional().describe('Absent: the newest version.') }),
+    summary: 'A release, its progress in each wave and at the members, and what people can do about it now.',
+    query: z.object({
+      version: version.optional().describe('Absent: the newest version.'),
+      limit: z.coerce
+        .number()
+        .int()
+        .min(1)
+        .default(100)
+        .describe('How many members to list. This peer is listed in any case.')
+    }),
     answer: 'RollOut',
-    handle: (control, { query }) => control.rollOut(query.version)
+    // An older command sends no limit, and counts the members in the list.
+    handle: (control, { query, release }) =>
+      control.rollOut(query.version, canRun('>=0.5.0', release) ? query.limit : Infinity)
   }),
   defineRoute({
     method: 'GET',
@@ -85,7 +96,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     summary:
       'The name to show for each known peer, by its id. The end of the id follows a name that is ambiguous, or not that of a member.',
     answer: 'Names',
-    handle: control => ({ names: control.names() })
+    handle: control => encodeNames(control.names())
   }),
   defineRoute({
     method: 'GET',
@@ -114,3 +125,12 @@ export const observeRoutes: readonly ControlRoute[] = [
     handle: (control, { query }) => control.log(query)
   })
 ]
+
+const encodedNames = new WeakMap<object, Buffer>()
+
+/** Encodes each list of names only once, because 10,000 names have 600 kB. */
+function encodeNames(names: Record<string, string>): Buffer {
+  const encoded = encodedNames.get(names) ?? Buffer.from(JSON.stringify({ names }))
+  encodedNames.set(names, encoded)
+  return encoded
+}
