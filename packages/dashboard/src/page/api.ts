@@ -7,7 +7,7 @@ import { useContext, useEffect, useState } from 'preact/hooks'
 export interface Network {
   readonly overview: Overview
   readonly status: PeerStatus
-  /** The roll-out of the newest version of the peer's channel. Undefined until the peer knows a version. */
+  /** The roll-out of the newest version of the peer's channel, with its most urgent members. Undefined until the peer knows a version. */
   readonly newest: RollOut | undefined
   /** The peer's clock. The browser may run on another machine. */
   readonly nowMs: number
@@ -26,6 +26,10 @@ const pollMs = 1000
 /** A slow answer lengthens the pause before the next request by this factor, so that the page never keeps a peer busy. */
 const restFactor = 10
 const pollMsMax = 10_000
+/** A list of all members is kept this long for each member: 30 s among 10,000. */
+const listKeepMsPerPeer = 3
+/** Names change seldom, so they are kept longer. */
+const namesKeepMsPerPeer = 10
 const timeoutMs = 10_000
 
 /** Moves the secret out of the address, so that copied links and screenshots do not contain it. Only this port can read the storage. */
@@ -53,7 +57,7 @@ export async function ask<T>(path: string, body?: object): Promise<T> {
 }
 
 /** Loads a value again and again while the page is visible, and at once when `key` or the peer has changed. */
-export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask): Live<T> {
+export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask, pauseMsMin = 0): Live<T> {
   const [live, setLive] = useState<Live<T>>({})
   useEffect(() => {
     const ended = new AbortController()
@@ -71,7 +75,7 @@ export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask)
       setLive(({ value }) => ({ value, ...next }))
       timer = window.setTimeout(
         () => void poll(),
-        Math.min(pollMsMax, pollMs + restFactor * (performance.now() - startMs))
+        Math.max(pauseMsMin, Math.min(pollMsMax, pollMs + restFactor * (performance.now() - startMs)))
       )
     }
     for (const name of ['visibilitychange', 'peerchange'])
@@ -85,21 +89,47 @@ export function useLive<T>(key: string, load: (key: string) => Promise<T> = ask)
   return live
 }
 
+/** Like {@link useLive}, for a list of all members. The pause grows with the network. */
+export function useLiveList<T>(key: string, load?: (key: string) => Promise<T>): Live<T> {
+  return useLive(key, load, listKeepMsPerPeer * useNetwork().status.peerCounts.known)
+}
+
+/** Loads a roll-out with all members, for the views that search them. Until then, the newest roll-out has its most urgent members. */
+export function useWholeRollOut(version: number): Live<RollOut> {
+  const { newest } = useNetwork()
+  const live = useLiveList<RollOut>(`/v1/roll-out?version=${version}&limit=${Number.MAX_SAFE_INTEGER}`)
+  const whole = live.value?.version === version ? live.value : undefined
+  if (newest?.version !== version) return { ...live, value: whole }
+  // The short form is loaded more often, so a new failure does not wait for the long list.
+  const urgent = new Set(newest.peers.map(each => each.peer))
+  const others = whole?.peers.filter(each => !urgent.has(each.peer)) ?? []
+  return { value: { ...newest, peers: [...newest.peers, ...others] } }
+}
+
+let kept: { readonly naming: Pick<Network, 'nameOf' | 'withNames'>; readonly untilMs: number } | undefined
+
+async function loadNames() {
+  if (kept !== undefined && performance.now() < kept.untilMs) return kept.naming
+  const { names } = await ask<{ names: Record<string, string> }>('/v1/names')
+  const byId = new Map(Object.entries(names))
+  const nameOf = (peer: string): string => byId.get(peer) ?? shortPeer(peer)
+  const namer = createNamer(byId)
+  const withNames = (text: string): string => namer(text.replace(/(?<![\w/])12D3KooW\w{44}\b/g, shortPeer))
+  kept = { naming: { nameOf, withNames }, untilMs: performance.now() + namesKeepMsPerPeer * byId.size }
+  return kept.naming
+}
+
 export async function loadNetwork(): Promise<Network> {
-  const [overview, status, { names }] = await Promise.all([
+  const [overview, status, naming] = await Promise.all([
     ask<Overview>('/v1/overview'),
     ask<PeerStatus>('/v1/status'),
-    ask<{ names: Record<string, string> }>('/v1/names')
+    loadNames()
   ])
   const newest =
     overview.releases.length === 0
       ? undefined
       : await ask<RollOut>(`/v1/roll-out${overview.newest === undefined ? '' : `?version=${overview.newest}`}`)
-  const byId = new Map(Object.entries(names))
-  const nameOf = (peer: string): string => byId.get(peer) ?? shortPeer(peer)
-  const namer = createNamer(byId)
-  const withNames = (text: string): string => namer(text.replace(/(?<![\w/])12D3KooW\w{44}\b/g, shortPeer))
-  return { overview, status, newest, nowMs: Date.parse(status.clock.now), nameOf, withNames }
+  return { overview, status, newest, nowMs: Date.parse(status.clock.now), ...naming }
 }
 
 export const NetworkContext = createContext<Network>(undefined as never)

@@ -42,7 +42,7 @@ export function OverviewView() {
             aside={<a href={`#/releases/${newest.version}`}>Timeline and notes</a>}
           >
             <Progress rollOut={newest} />
-            <Waves peers={newest.peers} />
+            <Waves {...newest} />
           </Card>
           <NextSteps rollOut={newest} />
         </div>
@@ -83,11 +83,11 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
 }
 
 /** Shows the share of the peers in each state, and the expected end. */
-export function Progress({ rollOut: { peers, states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
+export function Progress({ rollOut: { states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
   const present = stateOrder.filter(state => states[state] > 0)
   return (
     <div>
-      <StateBar peers={peers} />
+      <StateBar waves={[states]} />
       <div class="spread">
         <ul class="legend" aria-label="Peers by state">
           {present.map(state => (
@@ -113,29 +113,48 @@ export function Progress({ rollOut: { peers, states, expectedEnd, createdAt } }:
   )
 }
 
-function Waves({ peers }: { peers: readonly RollOutPeer[] }) {
+type WaveCounts = NonNullable<RollOut['waves']>
+
+/** A peer of Instar 0.4.0 sends no counts, but lists all members. */
+function countByWave(peers: readonly RollOutPeer[]): WaveCounts {
+  const waves: WaveCounts = []
+  for (const { wave, state } of peers) waves[wave] = { ...waves[wave], [state]: (waves[wave]?.[state] ?? 0) + 1 }
+  return waves
+}
+
+function countMembers(waves: WaveCounts, states: ReadonlyArray<RollOutPeer['state']> = stateOrder): number {
+  return waves.flatMap(wave => states.map(state => wave[state] ?? 0)).reduce((sum, count) => sum + count, 0)
+}
+
+function Waves({ peers, waves = countByWave(peers) }: RollOut) {
   const { nameOf } = useNetwork()
-  const isLarge = peers.length > namedPeersMax
+  const isLarge = countMembers(waves) > namedPeersMax
   const explained = peers.filter(each => each.state === 'failed').slice(0, failuresMax)
-  const waveCount = peers.reduce((count, { wave }) => Math.max(count, wave + 1), 1)
+  const waveCount = waves.length
   const wavesPerRow = Math.ceil(waveCount / rowsMax)
-  const rows = [...Map.groupBy(peers, ({ wave }) => wave - (wave % wavesPerRow))].sort(([a], [b]) => a - b)
+  const rows = [...waves.keys()]
+    .filter(index => index % wavesPerRow === 0)
+    .map(first => ({
+      first,
+      counts: waves.slice(first, first + wavesPerRow),
+      members: peers.filter(({ wave }) => wave >= first && wave < first + wavesPerRow)
+    }))
   const titleOf = (first: number): string => {
     const last = Math.min(waveCount, first + wavesPerRow)
     return last === first + 1 ? `Wave ${last}` : `Waves ${first + 1}–${last}`
   }
   return (
     <ol class={isLarge ? 'waves large' : 'waves'}>
-      {rows.map(([first, members]) => (
+      {rows.map(({ first, counts, members }) => (
         <li key={first}>
           <div>
             <h3>{waveCount === 1 ? 'All peers' : titleOf(first)}</h3>
             <span class="muted small">
-              {members.filter(each => each.state === 'committed').length} of {members.length} done
+              {countMembers(counts, ['committed'])} of {countMembers(counts)} done
             </span>
           </div>
           <div class="wave">
-            {isLarge && <StateBar peers={members} />}
+            {isLarge && <StateBar waves={counts} />}
             {members
               .filter(each => explained.includes(each))
               .map(each => (
@@ -184,14 +203,13 @@ function Tile({
   )
 }
 
-function StateBar({ peers }: { peers: readonly RollOutPeer[] }) {
-  const byState = Map.groupBy(peers, each => each.state)
-  const present = stateOrder.filter(state => byState.has(state))
-  const label = present.map(state => `${byState.get(state)?.length} ${state}`).join(', ')
+function StateBar({ waves }: { waves: WaveCounts }) {
+  const present = stateOrder.filter(state => countMembers(waves, [state]) > 0)
+  const label = present.map(state => `${countMembers(waves, [state])} ${state}`).join(', ')
   return (
     <div class="bar" role="img" aria-label={label} title={label}>
       {present.map(state => (
-        <i key={state} class={state} style={{ flexGrow: byState.get(state)?.length }} />
+        <i key={state} class={state} style={{ flexGrow: countMembers(waves, [state]) }} />
       ))}
     </div>
   )

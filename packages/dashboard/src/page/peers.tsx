@@ -1,7 +1,7 @@
 import { durationWords, plural, sizeWords } from '@instar/core/words'
 import type { NeighbourStatus, PeerPage, PeerStatus, Why } from '@instar/node/control'
-import { useState } from 'preact/hooks'
-import { ask, useLive, useNetwork } from './api.js'
+import { useMemo, useState } from 'preact/hooks'
+import { ask, useLive, useLiveList, useNetwork, useWholeRollOut } from './api.js'
 import {
   ago,
   Badge,
@@ -23,15 +23,20 @@ type KnownPeer = Omit<NeighbourStatus, 'versions'>
 export function PeersView() {
   const { status, newest, nameOf } = useNetwork()
   // The status already has the most important peers, so a large network shows these first.
-  const { value: others = status.peers } = useLive('/v1/peers?limit=500', loadAllPages)
-  const states = new Map(newest?.peers.map(each => [each.peer, each.state]))
+  const { value: others = status.peers } = useLiveList('/v1/peers?limit=500', loadAllPages)
+  const states = useMemberStates()
+  const byName = useMemo(
+    () => others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer))),
+    [others, nameOf]
+  )
+  const rank = ({ peer }: KnownPeer): number => (states.get(peer) === 'failed' ? 0 : 1)
   // The roll-out lists only the peers that get its version.
   const outsideWords = ({ channel = 'stable' }: KnownPeer): string =>
-    newest?.channels === undefined && channel === 'stable' ? 'waiting' : `in ${channel}`
+    newest?.channels === undefined && channel === 'stable' ? 'unknown' : `in ${channel}`
   const stateOf = (peer: KnownPeer): string =>
     states.get(peer.peer) ?? (!peer.admitted ? 'not admitted' : hasService(peer) ? outsideWords(peer) : 'no service')
   const { shown, controls, pager } = useFinder(
-    [ownPeer(status), ...others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))],
+    [ownPeer(status), ...byName.toSorted((a, b) => rank(a) - rank(b))],
     peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${labelsOf(peer)}`,
     peer => [
       stateOf(peer),
@@ -72,6 +77,13 @@ export function PeersView() {
   )
 }
 
+/** Returns the state of the newest version at each member. */
+function useMemberStates() {
+  const { newest, status } = useNetwork()
+  const { value } = useWholeRollOut(newest?.version ?? status.newest)
+  return new Map(value?.peers.map(each => [each.peer, each.state]))
+}
+
 async function loadAllPages(path: string, after?: string): Promise<NeighbourStatus[]> {
   const { peers, next } = await ask<PeerPage>(after === undefined ? path : `${path}&after=${after}`)
   return next === undefined ? peers : [...peers, ...(await loadAllPages(path, next))]
@@ -99,7 +111,8 @@ function contactOf({ reachable, connected }: KnownPeer) {
 }
 
 export function PeerView({ id }: { id: string }) {
-  const { status, overview, newest, nameOf } = useNetwork()
+  const { status, overview, nameOf } = useNetwork()
+  const states = useMemberStates()
   const { value: why, error = 'Loading…' } = useLive<Why>(`/v1/why?peer=${id}`)
   // The list is sorted by id, so the peer comes first after the beginning of its own id.
   const { value: page } = useLive<PeerPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
@@ -125,7 +138,7 @@ export function PeerView({ id }: { id: string }) {
   }
   return (
     <>
-      <Heading title={nameOf(id)} tone={newest?.peers.find(each => each.peer === id)?.state ?? 'stopped'}>
+      <Heading title={nameOf(id)} tone={states.get(id) ?? 'stopped'}>
         <Words text={why.summary} />
       </Heading>
       <div class="columns">

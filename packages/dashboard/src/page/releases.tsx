@@ -1,6 +1,6 @@
 import { durationWords, plural } from '@instar/core/words'
 import type { RollOut, RollOutHistory, RollOutPeer, StepKind } from '@instar/node/control'
-import { useLive, useNetwork } from './api.js'
+import { useLive, useNetwork, useWholeRollOut } from './api.js'
 import { Badge, Card, clockTime, Facts, Heading, PeerLink, Relative, Table, useFinder, Words } from './elements.js'
 import { NextSteps } from './next-steps.js'
 import { Progress } from './overview.js'
@@ -41,9 +41,8 @@ export function ReleasesView() {
 }
 
 export function ReleaseView({ version }: { version: number }) {
-  const { withNames, newest } = useNetwork()
-  const known = newest?.version === version ? newest : undefined
-  const { value: rollOut = known, error = 'Loading…' } = useLive<RollOut>(`/v1/roll-out?version=${version}`)
+  const { withNames } = useNetwork()
+  const { value: rollOut, error = 'Loading…' } = useWholeRollOut(version)
   if (rollOut === undefined) return <Heading title={`Version ${version}`}>{error}</Heading>
   return (
     <>
@@ -148,6 +147,9 @@ function Timeline({
   span: Span | undefined
 }) {
   const { nameOf, nowMs } = useNetwork()
+  // A member of a large network reports the end of its pause only with its commit.
+  const nameStep = (kind: StepKind, i: number) =>
+    kind === 'upgrading' && i === steps.length - 1 ? kind : stepNames[kind]
   const starts = steps.map(each => Date.parse(each.at))
   const lengthMs = (i: number): number => (starts[i + 1] ?? span?.toMs ?? 0) - (starts[i] ?? span?.fromMs ?? 0)
   return (
@@ -157,7 +159,7 @@ function Timeline({
         <span class="bar">
           <span style={{ flexGrow: lengthMs(-1) }} />
           {steps.map(({ kind }, i) => (
-            <i class={kind} title={stepNames[kind]} style={{ flexGrow: lengthMs(i) }} />
+            <i class={kind} title={nameStep(kind, i)} style={{ flexGrow: lengthMs(i) }} />
           ))}
         </span>
         <Badge state={row.state} />
@@ -168,7 +170,7 @@ function Timeline({
             <time class="muted" dateTime={at}>
               {clockTime(at, nowMs)}
             </time>
-            <b class={`dot ${kind}`}>{stepNames[kind]}</b>
+            <b class={`dot ${kind}`}>{nameStep(kind, i)}</b>
             <span class="muted">{i + 1 < steps.length && durationWords(lengthMs(i))}</span>
             <Words text={i + 1 < steps.length ? detail : row.detail} />
           </li>

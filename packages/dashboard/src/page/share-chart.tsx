@@ -58,7 +58,7 @@ export function ShareChart({ shares, span }: { shares: RollOutHistory['shares'];
           ))}
         </ul>
       </div>
-      <div ref={holder} class="chart" role="img" aria-label={`Peers at the end of the chart: ${label}`} />
+      <div ref={holder} class="chart" role="img" aria-label={`Recorded peers at the end of the chart: ${label}`} />
     </div>
   )
 }
