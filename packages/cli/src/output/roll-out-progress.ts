@@ -4,11 +4,15 @@ import type { Output, Page } from '../io.js'
 import type { Lines } from './lines.js'
 
 type Terms = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
+type State = RollOutPeer['state']
 type Announced = Pick<NeighbourStatus, 'peer' | 'versions'>
 
 /** A roll-out stands still if no peer takes a step for this long, beyond the length of a running probation or trial. */
 const patienceMs = 10_000
 const namedMax = 3
+const begunStates: readonly State[] = ['upgrading', 'trial', 'committed']
+/** Up to this many peers announce each step at once (§13). */
+const smallNetworkMax = 5
 
 /**
  * Shows the progress of a roll-out: as one updating line on a terminal, and otherwise as one line for each wave. When the roll-out stands
@@ -20,6 +24,8 @@ export class RollOutProgress {
   readonly #page: Page<Lines> | undefined
   readonly #printedWaves = new Set<number>()
   readonly #printedReasons = new Set<string>()
+  /** The members in the last call of `show`. `waves` has the live ones. */
+  #members = { waves: [] as RollOutPeer[][], silent: [] as RollOutPeer[] }
   #hasPrintedSkip = false
   #lastStep: { readonly phases: string; readonly atMs: number } | undefined
 
@@ -35,10 +41,21 @@ export class RollOutProgress {
     const { version } = rollOut
     const live = rollOut.peers.filter(each => each.reachable).sort((a, b) => a.wave - b.wave)
     const waves = [...Map.groupBy(live, each => each.wave).values()]
-    if (this.#page === undefined) this.#printWaves(version, waves)
+    this.#members = { waves, silent: rollOut.peers.filter(each => !each.reachable) }
+    const begun = waves.map(wave => wave.some(each => begunStates.includes(each.state)))
+    if (this.#page === undefined) this.#printWaves(version, begun)
     this.#printSkippedRehearsal(version, announced)
     if (this.#standsStill(announced, nowMs)) this.#printReasons(version, live)
-    this.#page?.draw(progressLine(waves, rollOut.expectedEnd, nowMs))
+    this.#page?.draw(progressLine(live.length, state => countIn(live, state), begun, rollOut.expectedEnd, nowMs))
+  }
+
+  /** Shows the new counts of a roll-out that does not list all members. The members are those of the last call of {@link show}. */
+  showCounts({ version, states, waves: counts = [], expectedEnd }: RollOut, nowMs: number): void {
+    const { waves, silent } = this.#members
+    const begun = waves.map(([first]) => begunStates.some(state => counts[first?.wave ?? 0]?.[state] !== undefined))
+    if (this.#page === undefined) this.#printWaves(version, begun)
+    const count = (state: State): number => Math.max(0, states[state] - countIn(silent, state))
+    this.#page?.draw(progressLine(waves.flat().length, count, begun, expectedEnd, nowMs))
   }
 
   /** Removes the updating line. Can be called twice. */
@@ -47,9 +64,10 @@ export class RollOutProgress {
     this.#page?.close()
   }
 
-  #printWaves(version: number, waves: readonly RollOutPeer[][]): void {
+  #printWaves(version: number, begun: readonly boolean[]): void {
+    const { waves } = this.#members
     for (const [index, peers] of waves.entries()) {
-      if (!peers.some(hasBegun) || this.#printedWaves.has(index)) continue
+      if (!begun[index] || this.#printedWaves.has(index)) continue
       this.#printedWaves.add(index)
       this.#output.result(
         { version, wave: index + 1, waves: waves.length, members: peers.map(each => each.peer) },
@@ -73,7 +91,8 @@ export class RollOutProgress {
     if (this.#lastStep?.phases !== phases) this.#lastStep = { phases, atMs: nowMs }
     const plannedMs = this.#terms.flatMap(({ probationMs, stableMs }) => [
       all.includes('probation') ? probationMs : 0,
-      all.includes('trial') ? stableMs : 0
+      // A member of a larger network may announce the start of its trial late.
+      all.includes('trial') || (all.includes('preparing') && announced.length > smallNetworkMax) ? stableMs : 0
     ])
     return nowMs - this.#lastStep.atMs > patienceMs + Math.max(0, ...plannedMs)
   }
@@ -95,8 +114,8 @@ export class RollOutProgress {
   }
 }
 
-function hasBegun({ state }: RollOutPeer): boolean {
-  return state === 'upgrading' || state === 'trial' || state === 'committed'
+function countIn(peers: readonly RollOutPeer[], state: State): number {
+  return peers.filter(each => each.state === state).length
 }
 
 function namesOf(peers: readonly RollOutPeer[]): string {
@@ -104,17 +123,21 @@ function namesOf(peers: readonly RollOutPeer[]): string {
   return `${names.join(', ')}${peers.length > namedMax ? ` and ${peers.length - namedMax} more` : ''}`
 }
 
-function progressLine(waves: readonly RollOutPeer[][], expectedEnd: string | undefined, nowMs: number): string {
-  const peers = waves.flat()
-  const count = (state: RollOutPeer['state']): number => peers.filter(each => each.state === state).length
-  const wave = waves.findLastIndex(each => each.some(hasBegun)) + 1
+function progressLine(
+  peersCount: number,
+  count: (state: State) => number,
+  begun: readonly boolean[],
+  expectedEnd: string | undefined,
+  nowMs: number
+): string {
+  const wave = begun.lastIndexOf(true) + 1
   const leftMs = expectedEnd === undefined ? 0 : Date.parse(expectedEnd) - nowMs
   const parts = [
-    `${count('committed')} of ${plural(peers.length, 'peer')} committed`,
+    `${count('committed')} of ${plural(peersCount, 'peer')} committed`,
     ...(['trial', 'upgrading', 'failed'] as const).flatMap(state =>
       count(state) === 0 ? [] : `${count(state)} ${state === 'trial' ? 'on trial' : state}`
     ),
     ...(leftMs < 1000 ? [] : [`about ${durationWords(leftMs)} left`])
   ]
-  return `${wave === 0 ? 'Preparing' : `Wave ${wave} of ${waves.length}`}: ${parts.join(', ')}`
+  return `${wave === 0 ? 'Preparing' : `Wave ${wave} of ${begun.length}`}: ${parts.join(', ')}`
 }

@@ -29,6 +29,7 @@ import type { PeerOptions } from '../options/global.js'
 import { summariseCoverage } from '../output/coverage-text.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { lastLines } from '../output/why-text.js'
+import { createRollOutWatch } from './roll-out-watch.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
@@ -51,11 +52,17 @@ export async function followRollOut(log: VersionLog, options: PeerOptions, io: I
 async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: PeerOptions, io: Io): Promise<void> {
   const version = log.length
   const isUpdate = updateAt(log, version) !== undefined
-  // The status comes second, so that it has each failure that the roll-out has counted.
-  const look = () =>
-    withPeer(options, io, async client => [await client.rollOut(version), await client.wholeStatus()] as const)
+  const watch = createRollOutWatch(version)
+  let isHindered = false
+  const look = () => withPeer(options, io, client => watch(client, isHindered))
   for (let unhinderedAtMs = io.now(); ;) {
-    const [rollOut, status] = await (isUpdate ? acrossRestarts(look, io) : look())
+    const { rollOut, status, hasLists } = await (isUpdate ? acrossRestarts(look, io) : look())
+    if (!hasLists) {
+      progress.showCounts(rollOut, io.now())
+      unhinderedAtMs = io.now()
+      await pauseAfter(status)
+      continue
+    }
     const asking = allMembersOf(status).flatMap(each =>
       each.reachable && getsVersion(log, each, version) && awaitsConsent(log, each, version) ? each.peer : []
     )
@@ -63,6 +70,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     const counts = { version, committed: tally.committed, peers: tally.peers }
     progress.show(tally.shown, peersGetting(log, status, version), io.now())
     const obstacle = obstacleOf(log, status) ?? tally.stop
+    isHindered = obstacle !== undefined
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
       const why = obstacle.trouble && (await askPeer(obstacle.peer, options, io))
@@ -117,7 +125,8 @@ function serviceTally(log: VersionLog, shown: RollOut, status: PeerStatus, askin
   const peers = live.length
   const pending = pendingPeersOf(log, status, version)
   const committed = peers - pending.length
-  if (pending.some(each => !asking.includes(each.peer))) return { shown, committed, peers }
+  const askers = new Set(asking)
+  if (pending.some(each => !askers.has(each.peer))) return { shown, committed, peers }
   const silent = admittedPeersOf(status).filter(
     each => !each.reachable && each.floor < version && getsVersion(log, each, version)
   ).length
@@ -141,8 +150,9 @@ function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
   if (outcome === 'stopped')
     return { ...tally, stop: { error: toClause(summary), next: `For the next step, ${see}`, patience: 0 } }
   const others = states.committed < rollOut.peers.length ? ` For the others, ${see}` : ''
+  const askers = new Set(asking)
   const isLeft = ({ peer, state, reachable }: RollOut['peers'][number]): boolean =>
-    state !== 'committed' && !asking.includes(peer) && (reachable || state !== 'waiting')
+    state !== 'committed' && !askers.has(peer) && (reachable || state !== 'waiting')
   return outcome === 'complete' || (asking.length > 0 && !peers.some(isLeft))
     ? { ...tally, end: { words: summary + others } }
     : tally
@@ -171,7 +181,7 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   const found = peers.flatMap(({ peer, differences }) =>
     differences?.version === version ? { peer, ...differences } : []
   )
-  const distinct = found.filter((each, at) => found.findIndex(({ text }) => text === each.text) === at)
+  const distinct = [...Map.groupBy(found, each => each.text).values()].flatMap(same => same.slice(0, 1))
   return Promise.all(
     distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
       const why = await askPeer(peer, options, io)

@@ -21,7 +21,7 @@ function follow(moments: readonly Moment[], isTerminal = false) {
     }))
     progress.show({ ...someRollOut, peers, expectedEnd: new Date(240_000).toISOString() }, peers, seconds * 1000)
   }
-  return { printed, drawn }
+  return { printed, drawn, progress }
 }
 
 const good: Moment[] = [
@@ -59,4 +59,19 @@ test.each([false, true])('a roll-out that stands still gives each reason once (t
     '  Waiting at …a, …b, …c: its window opens in 2 min.',
     '  Waiting at …b, …c: the timestamp has expired.'
   ])
+})
+
+test('counts alone advance the waves and the updating line', () => {
+  const [log, terminal] = [follow(good.slice(0, 3)), follow(good.slice(0, 3), true)]
+  const states = { ...someRollOut.states, committed: 1, upgrading: 2, trial: 0, failed: 0 }
+  const counts = {
+    ...someRollOut,
+    peers: [],
+    states,
+    waves: [{ committed: 1 }, { upgrading: 2 }],
+    expectedEnd: undefined
+  }
+  for (const { progress } of [log, terminal]) progress.showCounts(counts, 0)
+  expect(log.printed.at(-1)).toBe('Wave 2 of 2 has begun: …b, …c.')
+  expect(terminal.drawn.at(-1)).toBe('Wave 2 of 2: 1 of 3 peers committed, 2 upgrading')
 })
