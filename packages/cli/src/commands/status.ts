@@ -10,7 +10,7 @@ import type { PeerOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
-import { inPages, peerTable, statusText, peerRowsMax, createEventLines, paintState } from '../output/status-text.js'
+import { peerTable, statusText, peerRowsMax, createEventLines, paintState } from '../output/status-text.js'
 import { lastLines, whyText } from '../output/why-text.js'
 
 interface Options extends PeerOptions {
@@ -56,7 +56,7 @@ export function addStatus(program: Command): void {
       if (options.peers === true) {
         const peers = await withPeer(options, io, async client => client.peers())
         if (io.isJson) for (const peer of peers) io.result(peer, () => '')
-        else io.line(inPages(peers, page => peerTable(page, io, { withIds: true })))
+        else io.line(peerTable(peers, io, { withIds: true }))
         return
       }
       const status = await withPeer(options, io, async client => client.status())
@@ -64,7 +64,7 @@ export function addStatus(program: Command): void {
       // A member without a service has no versions of its own to show.
       const rollOut =
         status.joined && !hasService(status)
-          ? await withPeer(options, io, client => client.rollOut(undefined))
+          ? await withPeer(options, io, client => client.rollOut(undefined, 1))
           : undefined
       const failure = io.isJson ? [] : await failureLines(status, options, io)
       io.result({ ...status, releases }, () => [
@@ -118,11 +118,13 @@ export function addWhy(program: Command): void {
 
 /** Prints how far a version has come at all admitted peers. */
 async function showRollOut(asked: number | 'newest', options: Options, io: Io): Promise<void> {
+  const limit = options.peers === true ? undefined : peerRowsMax
   const [rollOut, status] = await withPeer(options, io, client =>
-    Promise.all([client.rollOut(asked === 'newest' ? undefined : asked), client.status()])
+    Promise.all([client.rollOut(asked === 'newest' ? undefined : asked, limit), client.status()])
   )
-  const { version, title, summary, states, expectedEnd, peers: all } = rollOut
-  const peers = options.peers === true ? all : all.slice(0, peerRowsMax)
+  const { version, title, summary, states, expectedEnd } = rollOut
+  const peers = rollOut.peers.slice(0, limit)
+  const unlisted = Object.values(states).reduce((sum, count) => sum + count) - peers.length
   const counts = Object.entries(states).flatMap(([state, count]) => (count === 0 ? [] : `${count} ${state}`))
   const needed = status.needed.filter(each => each.version <= version)
   // Versions retire in order, so the oldest one explains why the others are still served.
@@ -132,8 +134,8 @@ async function showRollOut(asked: number | 'newest', options: Options, io: Io): 
     `v${version} ${title}: ${counts.join(', ')}`,
     expectedEnd === undefined ? summary : `${summary} It should end at about ${expectedEnd.slice(0, 16)}Z.`,
     '',
-    inPages(peers, page => table(page, io)),
-    ...(peers.length === all.length ? [] : [`and ${all.length - peers.length} more: instar status ${version} --peers`]),
+    table(peers, io),
+    ...(unlisted === 0 ? [] : [`and ${unlisted} more: instar status ${version} --peers`]),
     ...explained.flatMap(each => ['', neededText(each)]),
     ...(more > 0 ? [`and ${plural(more, 'later version')}: instar status ${version} --history`] : [])
   ])

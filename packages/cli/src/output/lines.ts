@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { styleText } from 'node:util'
 import { InstarError, toOneLine } from '@instar/core'
+import stringWidth from 'string-width'
 
 /**
  * Human-readable output, with one string per line. Line breaks inside a string print as spaces, so that untrusted text cannot forge lines.
@@ -35,6 +36,12 @@ export function cleanLine(text: string): string {
     .split(coloursOfOurs)
     .map((part, i) => (i % 2 === 0 ? toOneLine(part) : part))
     .join('')
+}
+
+/** Returns how many columns of a terminal a clean line takes. */
+export function measureWidth(line: string): number {
+  // The library takes microseconds for each text, and a table can have 100,000 cells.
+  return /^[ -~–…]*$/.test(line) ? line.length : stringWidth(toTerminalText(line))
 }
 
 /** Converts lines to terminal text. Removes all escape sequences except this program's own colour codes. */

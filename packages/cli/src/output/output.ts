@@ -1,7 +1,6 @@
 import { toPrintableJson } from '@instar/core'
-import Table from 'cli-table3'
 import type { Io, Output, ProcessIo } from '../io.js'
-import { cleanLine, paint, type Lines, type Style, toTerminalText } from './lines.js'
+import { cleanLine, measureWidth, paint, type Lines, type Style, toTerminalText } from './lines.js'
 import { PeerNames } from './peer-names.js'
 
 export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, options: { readonly json?: true }): Output {
@@ -24,27 +23,21 @@ export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, optio
       if (rows.length === 0) return []
       const isFilled = head.map((_, column) => rows.some(row => row[column] !== ''))
       const filled = (row: readonly string[]) => row.filter((_, column) => isFilled[column])
-      const table = new Table({
-        head: filled(head).map(name => style('dim', name)),
-        chars: noLines,
-        style: { head: [], border: [], 'padding-left': 0, 'padding-right': 2 }
-      })
-      // Remove line breaks from the cells first. In a table, each line break would start a new row.
-      table.push(...rows.map(row => filled(row).map(cell => io.names.inText(cleanLine(cell)))))
-      return table
-        .toString()
-        .split('\n')
-        .map(row => row.trimEnd())
+      return alignColumns([
+        filled(head).map(name => style('dim', name)),
+        ...rows.map(row => filled(row).map(cell => io.names.inText(cleanLine(cell))))
+      ])
     }
   }
 }
 
-const noLines = Object.fromEntries(
-  [
-    ...['top', 'top-mid', 'top-left', 'top-right', 'bottom', 'bottom-mid', 'bottom-left', 'bottom-right'],
-    ...['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle']
-  ].map(name => [name, ''])
-)
+function alignColumns(rows: readonly string[][]): string[] {
+  const widths: number[] = []
+  for (const row of rows)
+    for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 0, measureWidth(cell))
+  const pad = (cell: string, column: number): string => cell + ' '.repeat((widths[column] ?? 0) - measureWidth(cell))
+  return rows.map(row => row.map(pad).join('  ').trimEnd())
+}
 
 /** Creates the terminal interface for commands. It removes control characters from all output and prompts. */
 export function createIo(process: ProcessIo): Io {

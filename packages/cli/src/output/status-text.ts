@@ -33,15 +33,8 @@ import { countLines, replayLines } from './rehearsal-text.js'
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
 
-/** Splits a long list into several tables. The layout of a single table with thousands of rows takes seconds. */
-export function inPages<T>(rows: readonly T[], table: (page: readonly T[]) => Lines): Lines {
-  const pages = [table(rows.slice(0, pageRows))]
-  for (let from = pageRows; from < rows.length; from += pageRows)
-    pages.push('', table(rows.slice(from, from + pageRows)))
-  return pages
-}
-
-const pageRows = 100
+/** To skip repeated lines, the last line about this many subjects is kept. */
+const subjectsMax = 100
 
 /** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
 const shownMax = { peers: 10, history: 3, notes: 12 }
@@ -284,11 +277,12 @@ function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output):
 
 export function peerTable(peers: readonly NeighbourStatus[], output: Output, { withIds = false } = {}): Lines {
   if (peers.length === 0) return 'No other peer is known yet.'
+  const showsChannels = peers.some(each => each.channel !== undefined)
   const rows = peers.map(each => [
     shortPeer(each.peer),
     withIds ? each.peer : '',
     each.class,
-    each.channel ?? (hasService(each) && peers.some(peer => peer.channel !== undefined) ? stableChannel : ''),
+    each.channel ?? (hasService(each) && showsChannels ? stableChannel : ''),
     hasService(each) ? `v${each.runs ?? each.running}` : '',
     rangeWords(each.served),
     each.versions
@@ -396,7 +390,7 @@ export function createEventLines(output: Output): (event: ControlEvent) => strin
     const subject = event.type === 'peer' ? event.peer.peer : event.type
     const text = eventText(event, output)
     if (text === undefined || (text === last.get(subject) && event.type !== 'problem')) return undefined
-    setNewest(last, subject, text, pageRows)
+    setNewest(last, subject, text, subjectsMax)
     return `${event.at.slice(11, 23)} ${text}`
   }
 }
