@@ -4,7 +4,7 @@ import type { Measurement } from './measurement/measurement.js'
 import { toJsonLine } from './output/json-lines.js'
 import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
-import { toTable } from './output/table.js'
+import { toTable, toTableByMetric } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
 import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
@@ -73,6 +73,7 @@ async function measure({ suite, json, ...options }: CommandLine): Promise<number
     return 1
   }
   progress.clear()
-  if (!json) console.log(`${toTable(measurements)}\n\nbefore: ${before}\nafter:  ${describeMachine()}`)
+  const format = suite.hasManyMetrics === true ? toTableByMetric : toTable
+  if (!json) console.log(`${format(measurements)}\n\nbefore: ${before}\nafter:  ${describeMachine()}`)
   return 0
 }

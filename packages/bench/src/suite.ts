@@ -22,5 +22,7 @@ export interface Suite {
   readonly summary: string
   /** The largest network that `--peers` may ask for (default: 50). */
   readonly peersMax?: number
+  /** Gives each metric a row of the table, instead of a column. */
+  readonly hasManyMetrics?: boolean
   run(context: SuiteContext): Promise<void>
 }

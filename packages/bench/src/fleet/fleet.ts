@@ -4,6 +4,7 @@ import { phases, type Phase } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import type { store } from '../fixtures/store.js'
 import { buildOf, importFrom, type Build } from '../other-build.js'
+import { Probe } from '../probe/probe.js'
 import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
 import { CheckedCalls } from './checked-calls.js'
 
@@ -12,17 +13,22 @@ export const fleetUnits = {
   known: 's',
   code: 's',
   committed: 's',
+  complete: 's',
   cpu: 's',
   'join cpu': 's',
   'release cpu': 's',
   'join sent': 'MB',
   'release sent': 'MB',
+  'release gossip': 'MB',
+  'gossip writes': 'writes',
   memory: 'MB',
   calls: 'calls',
   lost: 'calls',
   'bad patch': 'peers'
 } as const
 export type FleetSample = Record<keyof typeof fleetUnits, number>
+
+type PeerUsage = Readonly<Record<'cpuMs' | 'gossipBytes' | 'gossipWrites', number>>
 
 export interface FleetInit {
   /** The folder of another clone, whose build is measured. Undefined for this build. */
@@ -32,9 +38,11 @@ export interface FleetInit {
   readonly progress: (text: string) => void
 }
 
-const schedule = 'canary:1%,10%,50%'
+/** A smaller fleet has no kills and upgrades in default waves, so that the duration of its roll-out does not depend on chance. */
+const largeFleetMin = 10
 const startedAtOnce = 4
 const lowPriority = 10
+const finePollMs = 50
 const patienceMs = 600_000
 
 /** Starts real peers, releases patches under calls and kills, and stops all peers again. */
@@ -55,7 +63,7 @@ class Fleet {
   readonly #first: LocalPeer
   /** When each phase began, by the name of the peer and the version. */
   readonly #began = new Map<string, Map<Phase, number>>()
-  #cpuOfKilledMs = 0
+  readonly #usedByKilled: PeerUsage[] = []
 
   constructor(init: FleetInit & { readonly build: Build }, network: LocalNetwork) {
     this.#init = init
@@ -67,9 +75,9 @@ class Fleet {
   async measure(): Promise<FleetSample> {
     const { build, count, clone } = this.#init
     const { peers } = this.#network
-    const before = this.#usage()
+    const before = await this.#usage()
     await this.#join()
-    const joined = this.#usage()
+    const joined = await this.#usage()
     const fixture = await importFrom<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
     const client = await this.#network.client()
     const calls = new CheckedCalls(
@@ -77,7 +85,9 @@ class Fleet {
     )
     try {
       await this.#releasePatch()
-      const released = this.#usage()
+      const completeAtMs = Date.now()
+      const released = await this.#usage()
+      if (released.gossip === joined.gossip) throw new Error('the probe has found no stream of gossipsub')
       const memory = this.#sum(memoryMB) / count
       const ranBadPatch = clone === undefined ? await this.#releaseBadPatch() : NaN
       const checked = await calls.check()
@@ -86,11 +96,14 @@ class Fleet {
         known: this.#secondsUntil('known'),
         code: this.#secondsUntil('rehearsing'),
         committed: this.#secondsUntil('committed'),
+        complete: (completeAtMs - reached(this.#phasesOf(this.#first, 2), 'known')) / 1000,
         cpu: released.cpu,
         'join cpu': joined.cpu,
         'release cpu': released.cpu - joined.cpu,
         'join sent': joined.sent - before.sent,
         'release sent': released.sent - joined.sent,
+        'release gossip': released.gossip - joined.gossip,
+        'gossip writes': released.writes - joined.writes,
         memory,
         calls: checked.calls,
         lost: checked.lost.length,
@@ -124,18 +137,22 @@ class Fleet {
   async #releasePatch(): Promise<void> {
     const { peers } = this.#network
     const modules = [this.#init.build.fixture('store-patch')]
+    const isLarge = peers.length >= largeFleetMin
+    const schedule = isLarge ? 'canary:1%,10%,50%' : 'waves'
     peers.slice(1).forEach(lowerPriority)
     await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s' })
     const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
-    const killed = peers.slice(-Math.ceil(peers.length / 10))
+    const killed = isLarge ? peers.slice(-Math.ceil(peers.length / 10)) : []
     for (const [i, peer] of killed.entries()) {
       await this.#until(`${5 * i + 1} peers have committed`, () => peers.filter(hasCommitted).length > 5 * i)
-      this.#cpuOfKilledMs += totalCpuTimeMs(peer.pid ?? 0)
+      this.#usedByKilled.push(await measureUsage(peer))
       await peer.kill()
       await this.#start(peer)
       lowerPriority(peer)
     }
-    await this.#untilAll('have committed the patch', hasCommitted)
+    await this.#until('all peers have committed the patch', () => peers.every(hasCommitted), finePollMs)
+    const isComplete = async () => (await this.#first.control.rollOut(2)).outcome === 'complete'
+    await this.#until('the first peer knows of all commits', isComplete, finePollMs)
   }
 
   /** Releases a patch that crashes, with the default schedule. Returns at how many peers it has run. */
@@ -153,6 +170,7 @@ class Fleet {
   /** A peer that restarts listens at its old address again, as it would on a server. */
   async #start(peer: LocalPeer): Promise<void> {
     await peer.start({
+      env: createProbe(peer).env,
       words: peer.addresses.flatMap(address => ['--listen', address.replace(/\/p2p\/.*/, '')]),
       onLine: line => {
         if (!line.includes('"type":"phase"')) return
@@ -175,10 +193,15 @@ class Fleet {
     return (lastMs - reached(this.#phasesOf(this.#first, 2), 'known')) / 1000
   }
 
-  #usage(): { readonly cpu: number; readonly sent: number } {
+  async #usage(): Promise<Record<'cpu' | 'sent' | 'gossip' | 'writes', number>> {
     const { count } = this.#init
+    const running = this.#network.peers.filter(peer => peer.running)
+    const all = [...this.#usedByKilled, ...(await Promise.all(running.map(measureUsage)))]
+    const perPeer = (key: keyof PeerUsage): number => all.reduce((sum, each) => sum + each[key], 0) / count
     return {
-      cpu: (this.#sum(totalCpuTimeMs) + this.#cpuOfKilledMs) / 1000 / count,
+      cpu: perPeer('cpuMs') / 1000,
+      gossip: perPeer('gossipBytes') / 1e6,
+      writes: perPeer('gossipWrites'),
       sent: loopbackBytes() / 1e6 / count
     }
   }
@@ -191,7 +214,7 @@ class Fleet {
     for (const peer of this.#network.peers) await this.#until(`all peers ${what}`, () => holds(peer))
   }
 
-  async #until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+  async #until(what: string, holds: () => boolean | Promise<boolean>, pollMs = 500): Promise<void> {
     const { signal, progress } = this.#init
     const endMs = performance.now() + patienceMs
     while (!(await holds())) {
@@ -199,9 +222,17 @@ class Fleet {
       const ended = this.#network.peers.find(peer => !peer.running && peer.lastEnd !== undefined)
       if (ended !== undefined) throw new Error(`${ended.name} has ended: ${ended.output.slice(-5).join(' | ')}`)
       if (performance.now() > endMs) throw new Error(`gave up waiting until ${what}`)
-      await wait(500, undefined, { signal })
+      await wait(pollMs, undefined, { signal })
     }
   }
+}
+
+function createProbe({ dataDirectory }: LocalPeer): Probe {
+  return new Probe({ socketPath: `${dataDirectory}.probe` })
+}
+
+async function measureUsage(peer: LocalPeer): Promise<PeerUsage> {
+  return { ...(await createProbe(peer).usage()), cpuMs: totalCpuTimeMs(peer.pid ?? 0) }
 }
 
 /**

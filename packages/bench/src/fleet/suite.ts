@@ -13,6 +13,7 @@ export const fleetSuite: Suite = {
   name: 'fleet',
   summary: 'the cost per peer of joining and of a release, under calls and kills; how far a bad release gets',
   peersMax: 250,
+  hasManyMetrics: true,
   async run(context) {
     const { runs = 1, quick, peers = quick ? [4] : [10, 40], against, signal, progress, report } = context
     const neededGB = Math.max(...peers) * gigabytesPerPeer

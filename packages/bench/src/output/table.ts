@@ -9,7 +9,7 @@ export function toTable(measurements: readonly Measurement[]): string {
   const table = new Table({
     head: [
       'case',
-      ...metrics.map(([metric, unit]) => (metric === unit ? metric : `${metric}, ${unit}`)),
+      ...metrics.map(([metric, unit]) => toLabel(metric, unit)),
       ...baselines.map(baseline => `÷ ${baseline}: ${ratioNames}`)
     ],
     colAligns: ['left', ...[...metrics, ...baselines].map(() => 'right' as const)],
@@ -23,6 +23,28 @@ export function toTable(measurements: readonly Measurement[]): string {
     ])
   }
   return table.toString()
+}
+
+/** Formats results as a table with one row per metric and one column per case. A case may have one baseline, which adds its ratios. */
+export function toTableByMetric(measurements: readonly Measurement[]): string {
+  const columns = [...new Map(measurements.map(each => [each.case, each.baseline]))].flatMap(([name, baseline]) => [
+    { name, head: name, field: 'value' as const },
+    ...(baseline === null ? [] : [{ name, head: 'ratio', field: 'ratio' as const }])
+  ])
+  const table = new Table({
+    head: ['', ...columns.map(({ head }) => head)],
+    colAligns: ['left', ...columns.map(() => 'right' as const)],
+    style: { head: [], border: [], compact: true }
+  })
+  for (const [label, row] of Map.groupBy(measurements, ({ metric, unit }) => toLabel(metric, unit))) {
+    const figures = columns.map(({ name, field }) => row.find(each => each.case === name)?.[field] ?? undefined)
+    table.push([label, ...figures.map(toFigure)])
+  }
+  return table.toString()
+}
+
+function toLabel(metric: string, unit: string): string {
+  return metric.split(' ').includes(unit) ? metric : `${metric}, ${unit}`
 }
 
 function ratiosOf(

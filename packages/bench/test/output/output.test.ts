@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Measurement } from '../../src/measurement/measurement.js'
 import { toJsonLine } from '../../src/output/json-lines.js'
-import { toTable } from '../../src/output/table.js'
+import { toTable, toTableByMetric } from '../../src/output/table.js'
 
 const figure = (init: Partial<Measurement>): Measurement => ({
   suite: 'rpc',
@@ -37,4 +37,17 @@ test('a table has a row per case, a column per metric and one per baseline', () 
       '└────────────────────┴─────────────────────┴─────────┴─────────────────────────────┘'
     ].join('\n')
   )
+})
+
+test('a table by metric has a column per case, followed by its ratios', () => {
+  const table = toTableByMetric([
+    figure({ case: 'new' }),
+    figure({ case: 'new', metric: 'lost calls', unit: 'calls', value: NaN, ratio: null }),
+    figure({ case: 'old', value: 4_938, baseline: null, ratio: null })
+  ])
+  expect(table.split('\n').filter(line => line.startsWith('│'))).toEqual([
+    '│                     │    new │ ratio │   old │',
+    '│ throughput, calls/s │ 12 300 │   2.5 │ 4 940 │',
+    '│ lost calls          │      – │     – │     – │'
+  ])
 })

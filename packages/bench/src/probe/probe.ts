@@ -1,0 +1,54 @@
+import { get, type IncomingMessage, type RequestOptions } from 'node:http'
+import { text } from 'node:stream/consumers'
+
+export interface ProbeInit {
+  readonly socketPath: string
+  /** The probe counts the bytes of all connections that the peer accepts at this port. */
+  readonly port?: number
+  readonly isProfiled?: boolean
+}
+
+/** What the peer's own process has used since its start. Its host does not count. */
+export interface Usage {
+  readonly cpuMs: number
+  readonly receivedBytes: number
+  readonly sentBytes: number
+  /** The bytes sent on all streams of gossipsub, without the headers of Yamux, Noise, TCP and IP. */
+  readonly gossipBytes: number
+  readonly gossipWrites: number
+  readonly residentBytes: number
+}
+
+/** Measures a real peer of any build from inside its process. */
+export class Probe {
+  /** The peer must start with these variables. */
+  readonly env: Readonly<Record<string, string>>
+  readonly #socketPath: string
+
+  constructor(init: ProbeInit) {
+    this.#socketPath = init.socketPath
+    this.env = {
+      NODE_OPTIONS: `--import ${new URL('./main.js', import.meta.url).href}`,
+      BENCH_PROBE: JSON.stringify(init)
+    }
+  }
+
+  async usage(): Promise<Usage> {
+    return JSON.parse(await getText({ socketPath: this.#socketPath, path: '/usage' })) as Usage
+  }
+
+  /** Returns the text of a `.cpuprofile` for the time since the last call, or since the start. It needs `isProfiled`. */
+  takeProfile(): Promise<string> {
+    return getText({ socketPath: this.#socketPath, path: '/profile' })
+  }
+}
+
+/** Sends a GET request on a new connection. @throws Error unless the status is 200 */
+export async function getText(options: RequestOptions): Promise<string> {
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    get({ agent: false, ...options }, resolve).on('error', reject)
+  })
+  const body = await text(response)
+  if (response.statusCode !== 200) throw new Error(`GET ${options.path} returned ${response.statusCode}: ${body}`)
+  return body
+}
