@@ -33,6 +33,7 @@ export function parseCommandLine(args: readonly string[], suites: readonly Suite
     runs: values.runs === undefined ? undefined : toNumber('--runs', values.runs, 1, runsMax),
     only: values.only === undefined ? undefined : toPattern(values.only),
     against: values.against === undefined ? undefined : toClone(values.against),
+    profiles: values.profiles === undefined ? undefined : resolve(values.profiles),
     peers: values.peers?.split(',').map(text => toNumber('--peers', text, 2, suite.peersMax ?? peersMaxDefault))
   }
 }
@@ -49,6 +50,7 @@ function read(args: readonly string[]) {
         only: { type: 'string' },
         against: { type: 'string' },
         peers: { type: 'string' },
+        profiles: { type: 'string' },
         help: { type: 'boolean', short: 'h' }
       }
     })
@@ -90,8 +92,9 @@ Options:
   --runs <n>      number of runs; the median is shown
   --quick         short runs, to try out a suite; the results are less precise
   --json          one JSON object per line: suite, case, metric, unit, value, baseline, ratio
-  --peers <n,…>   sizes of the networks of the suites fleet (default: 10,40) and roster (1000,10000,100000)
-  --against <dir> suites rpc, http, peer, fleet, idle, spread, switch: also measure another clone of Instar, for example an older commit
+  --peers <n,…>   sizes of the networks of the suites fleet (default: 10,40) and crowd (default: 10000, at most 30000)
+  --against <dir> suites rpc, http, peer, fleet, crowd, idle, spread, switch: also measure another clone of Instar, for example an older commit
+  --profiles <d>  suite crowd: write a CPU profile of each stage to this folder, which costs the peer time and memory
   -h, --help      this text
 
 How to read the results: each run measures all subjects one after the other, so that other work on the machine affects all of them.
@@ -102,6 +105,7 @@ Examples:
   $ npm run bench -- rpc
   $ npm run bench -- rpc --only 'null call.*: (grpc-js|Instar, query$)'
   $ npm run bench -- fleet --peers 5,20 --runs 3
+  $ npm run bench -- crowd --peers 1000 --only 'release|burst' --against ../instar-0.4.0
   $ npm run --silent bench -- rpc --quick --json | jq 'select(.baseline == "grpc-js")'
 
 Exit codes: 0 done, 1 the suite failed, 2 the command line is wrong, 130 stopped by Ctrl-C.

@@ -6,12 +6,12 @@ import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
 import { toTable, toTableByMetric } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
+import { crowdSuite } from './crowd/suite.js'
 import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
 import { httpSuite } from './http/suite.js'
 import { idleSuite } from './idle/suite.js'
 import { peerSuite } from './peer/suite.js'
-import { rosterSuite } from './roster/suite.js'
 import { rpcSuite } from './rpc/suite.js'
 import { spreadSuite } from './spread/suite.js'
 import { switchSuite } from './switch/suite.js'
@@ -25,10 +25,10 @@ const suites: readonly Suite[] = [
   peerSuite,
   spreadSuite,
   fleetSuite,
+  crowdSuite,
   idleSuite,
   switchSuite,
   catchUpSuite,
-  rosterSuite,
   devSuite
 ]
 

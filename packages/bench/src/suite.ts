@@ -8,6 +8,8 @@ export interface SuiteOptions {
   /** The folder of another clone of Instar, which is measured in the same run. */
   readonly against?: string | undefined
   readonly peers?: readonly number[] | undefined
+  /** The folder for CPU profiles. */
+  readonly profiles?: string | undefined
 }
 
 /** Options and callbacks of a suite. The suite must stop everything that it has started before `run` settles, even after an abort. */

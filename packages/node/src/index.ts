@@ -1,5 +1,4 @@
 export { ControlServer } from './operator/control/control-server.js'
-export { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
 export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
 export type { OwnObjectOptions } from './peer/own-object.js'
 export type { NetworkMember, PeerEventMap, VersionChange } from './peer/peer-event-target.js'

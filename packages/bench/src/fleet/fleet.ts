@@ -1,6 +1,6 @@
 import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
-import { phases, type Phase } from '@instar/core'
+import { defined, phases, type Phase } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import type { store } from '../fixtures/store.js'
 import { buildOf, importFrom, type Build } from '../other-build.js'
@@ -139,8 +139,10 @@ class Fleet {
     const modules = [this.#init.build.fixture('store-patch')]
     const isLarge = peers.length >= largeFleetMin
     const schedule = isLarge ? 'canary:1%,10%,50%' : 'waves'
+    // On an overloaded machine, a replay of calls can find a good version slow.
+    const health = isLarge ? 'replay:off' : undefined
     peers.slice(1).forEach(lowerPriority)
-    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s' })
+    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...defined({ health }) })
     const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
     const killed = isLarge ? peers.slice(-Math.ceil(peers.length / 10)) : []
     for (const [i, peer] of killed.entries()) {

@@ -4,22 +4,22 @@ import { invariant } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { buildOf } from '../other-build.js'
 import type { SuiteContext } from '../suite.js'
-import { dayMs, headerBytes, type Specimen } from './model.js'
 
 /** The time until all members show a peer as unreachable. `newcomer` counts from the moment at which a later peer serves. */
 export const lossUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
 
 /** A longer time is reported as this one. */
 const lossMsMax = 150_000
+const dayMs = 86_400_000
+/** The headers of IPv4 and TCP, with timestamps. */
+const headerBytes = 52
 
 /** Real peers of one build, which get no calls and no releases. */
 export class IdleFleet {
-  readonly #clone: string
   readonly #network: LocalNetwork
   readonly #context: SuiteContext
 
-  private constructor(clone: string, network: LocalNetwork, context: SuiteContext) {
-    this.#clone = clone
+  private constructor(network: LocalNetwork, context: SuiteContext) {
     this.#network = network
     this.#context = context
   }
@@ -27,7 +27,7 @@ export class IdleFleet {
   /** @param other - the folder of another clone, or undefined for this build */
   static async create(other: string | undefined, context: SuiteContext): Promise<IdleFleet> {
     const build = await buildOf(other)
-    return new IdleFleet(build.clone, await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
+    return new IdleFleet(await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
   }
 
   async start(count: number): Promise<void> {
@@ -53,7 +53,7 @@ export class IdleFleet {
     const after = sentBySocket(peers)
     const bytes = [...before].reduce((sum, [socket, sent]) => sum + (after.get(socket) ?? sent) - sent, 0)
     const sent = (bytes * dayMs) / spanMs / peers.length / 1e6
-    return { sent, connections: before.size / peers.length, specimen: await this.#specimen() }
+    return { sent, connections: before.size / peers.length }
   }
 
   /** Stops one peer, kills one and freezes one, each after the loss before it is known. */
@@ -89,14 +89,6 @@ export class IdleFleet {
         await wait(500, undefined, { signal })
       }
     return (performance.now() - fromMs) / 1000
-  }
-
-  async #specimen(): Promise<Specimen> {
-    const peer = this.#network.peers.at(-1)
-    const [own] = (await peer?.control.announcements()) ?? []
-    invariant(peer !== undefined && own !== undefined, 'the last peer has announced itself')
-    const documents = Object.values(await peer.control.trustDocuments()).flat() as Uint8Array[]
-    return { clone: this.#clone, network: (await peer.status()).network, envelope: own.envelope, documents }
   }
 }
 

@@ -2,10 +2,7 @@ import { compare } from '../measurement/measurement.js'
 import { ofOtherBuild } from '../other-build.js'
 import type { Suite, SuiteContext } from '../suite.js'
 import { IdleFleet, lossUnits } from './idle-fleet.js'
-import { modelIdleDay } from './model.js'
 
-/** Peers dial others until they have 16 neighbours, and accept further ones. */
-const settledConnections = 20
 const minute = 60_000
 
 export const idleSuite: Suite = {
@@ -40,19 +37,7 @@ async function measure(context: SuiteContext, fleets: readonly IdleFleet[], coun
   if (only?.test('bytes') ?? true) {
     const spanMs = quick ? minute : 3 * minute
     const idle = await Promise.all(fleets.map(fleet => fleet.measureIdle(quick ? minute / 2 : 2 * minute, spanMs)))
-    const units = { sent: 'MB/day', connections: 'per peer' }
-    show(
-      `bytes, ${count} real peers`,
-      units,
-      idle.map(({ sent, connections }) => ({ sent, connections }))
-    )
-    for (const members of [count, 100, 1000]) {
-      const days = idle.map(async ({ specimen, connections: measured }) => {
-        const connections = members === count ? measured : settledConnections
-        return { ...(await modelIdleDay(specimen, members, connections)), connections }
-      })
-      show(`bytes, model of ${members}`, { ...units, 'roll call': 'kB' }, await Promise.all(days))
-    }
+    show(`bytes, ${count} real peers`, { sent: 'MB/day', connections: 'per peer' }, idle)
   }
   if (only?.test('losses') ?? true)
     show(`losses, ${count} real peers`, lossUnits, await Promise.all(fleets.map(fleet => fleet.measureLosses())))

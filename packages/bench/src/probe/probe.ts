@@ -43,12 +43,12 @@ export class Probe {
   }
 }
 
-/** Sends a GET request on a new connection. @throws Error unless the status is 200 */
+/** Sends a GET request on a new connection. @throws Error unless the status is a success */
 export async function getText(options: RequestOptions): Promise<string> {
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get({ agent: false, ...options }, resolve).on('error', reject)
   })
   const body = await text(response)
-  if (response.statusCode !== 200) throw new Error(`GET ${options.path} returned ${response.statusCode}: ${body}`)
+  if ((response.statusCode ?? 0) >= 300) throw new Error(`GET ${options.path} returned ${response.statusCode}: ${body}`)
   return body
 }

@@ -1,0 +1,95 @@
+// The crowd speaks through the inner modules of the measured build. So its messages have that build's form, and follow that build's rules.
+// The types here describe only the parts that the crowd uses, and must hold for each build that `--against` may name.
+
+import type { Announcement, AnnouncementContent } from '@instar/core'
+import type { Libp2p, PrivateKey, Stream } from '@libp2p/interface'
+import { importFrom } from '../other-build.js'
+
+export type SigningKey = Pick<PrivateKey, 'publicKey' | 'sign'>
+
+interface Publisher {
+  readonly envelope: Uint8Array
+  start(): void
+  announce(content: AnnouncementContent): void
+}
+
+export interface Hello {
+  readonly version: number
+  readonly chainId: string
+  readonly digest: readonly string[]
+  readonly announcements: readonly Uint8Array[]
+}
+
+interface SyncFrames {
+  send(message: object): Promise<void>
+  receive(): Promise<{ readonly type: string } | undefined>
+  close(): void
+}
+
+export interface PrefixedStream {
+  read(): Promise<{ subarray(): Uint8Array }>
+  write(bytes: Uint8Array): Promise<void>
+}
+
+interface Gossipsub {
+  /** Absent if the build compresses whole frames. */
+  readonly dataTransform?: { outboundTransform(topic: string, data: Uint8Array): Uint8Array }
+  handleIHave: () => unknown[]
+  handleReceivedMessage: (from: unknown, message: { readonly data: Uint8Array }) => Promise<void>
+  sendRpc(peer: string, frame: object): boolean
+  subscribe(topic: string): void
+  getMeshPeers(topic: string): string[]
+}
+
+export type GossipNode = Libp2p<{ pubsub: Gossipsub }>
+
+export interface BuildModules {
+  readonly AnnouncementPublisher: new (init: object) => Publisher
+  readonly defaultRates: object
+  sealAnnouncement(statement: Announcement, key: SigningKey): Promise<Uint8Array>
+  shortenEnvelope(envelope: Uint8Array, previous: Uint8Array): Uint8Array
+  completeEnvelope(bytes: Uint8Array, findEnvelope: () => Uint8Array | undefined): Uint8Array | undefined
+  claimedSignerOf(bytes: Uint8Array): string | undefined
+  readStoredAnnouncement(envelope: Uint8Array): Announcement | undefined
+
+  createNode(init: object): Promise<GossipNode>
+  announcementTopicName(network: string): string
+  decompress(bytes: Uint8Array, bytesMax: number): Uint8Array
+
+  readonly syncProtocol: string
+  readonly Frames: new (stream: Stream, timeoutMs: number, signal: AbortSignal) => SyncFrames
+  stampOf(entry: object): unknown
+  digestOf(stamps: readonly unknown[], bucketCount: number): string[]
+  bucketCountFor(stampCount: number): number
+  differencesFor(roster: object, request: object, asking: string): Pick<Hello, 'announcements'>
+
+  readonly shortNameLength: number
+  lpStream(stream: Stream): PrefixedStream
+  encodeRollCall(message: object): Uint8Array
+  decodeRollCall(bytes: Uint8Array): { readonly value?: { readonly asks: boolean } }
+
+  bearerKey(secret: string): { sign(bytes: Uint8Array): Promise<Uint8Array> }
+  canonicalBytes(value: unknown): Uint8Array
+  confirmedBytes(parts: Record<'certificate' | 'invitation', { readonly body: Uint8Array }>): Uint8Array
+}
+
+const filesByFolder = {
+  'network/dist/overlay': [
+    'announcement-envelope',
+    'announcement-pace',
+    'announcement-publisher',
+    'compression',
+    'libp2p-node',
+    'topics'
+  ],
+  'network/dist/sync': ['compare-rosters', 'digest', 'frames', 'messages'],
+  'network/dist/liveness': ['roll-call', 'roll-call-streams'],
+  'signer/dist': ['admission/certificate', 'admission/invitation', 'metadata/canonical'],
+  '../node_modules/@libp2p/utils/dist/src': ['index']
+}
+
+/** Loads the inner modules of a built clone. */
+export async function loadBuildModules(clone: string): Promise<BuildModules> {
+  const files = Object.entries(filesByFolder).flatMap(([folder, names]) => names.map(name => `${folder}/${name}.js`))
+  return Object.assign({}, ...(await Promise.all(files.map(file => importFrom<object>(clone, file))))) as BuildModules
+}

@@ -1,0 +1,25 @@
+// Calls the real peer at a fixed rate. It has its own process, so that the work of the crowd does not count as latency.
+
+import { answerParent } from '../../processes/answer-parent.js'
+import { tryCall } from '../real-peer.js'
+import type { CallerRequest, CallerResult } from '../stages.js'
+
+const callEveryMs = 200
+const calls: Array<Promise<{ readonly isOk: boolean; readonly tookMs: number }>> = []
+let timer: NodeJS.Timeout | undefined
+
+answerParent<CallerRequest, CallerResult>(async request => {
+  clearInterval(timer)
+  if (request !== 'stop') {
+    await tryCall(request.port)
+    timer = setInterval(() => {
+      const startMs = performance.now()
+      calls.push(tryCall(request.port).then(isOk => ({ isOk, tookMs: performance.now() - startMs })))
+    }, callEveryMs)
+  }
+  const ended = await Promise.all(calls)
+  return {
+    slowestMs: Math.max(0, ...ended.map(each => each.tookMs)),
+    failedCount: ended.filter(each => !each.isOk).length
+  }
+})

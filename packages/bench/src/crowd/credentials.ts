@@ -1,0 +1,57 @@
+import { createPrivateKey, randomBytes, sign } from 'node:crypto'
+import { invariant, parseTicket } from '@instar/core'
+import { acceptInvitation } from '@instar/signer'
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import type { PrivateKey } from '@libp2p/interface'
+import type { BuildModules, SigningKey } from './build-modules.js'
+
+export interface Credentials {
+  readonly identity: PrivateKey
+  readonly certificate: string
+}
+
+interface CertificateJson {
+  readonly signed: object
+  readonly signatures: readonly object[]
+  readonly invitation: { readonly signed: object }
+}
+
+/**
+ * Returns a function that creates the key and the confirmed certificate of a new member. It copies one real certificate, because the
+ * signer's own functions verify the invitation each time.
+ *
+ * @param witness the key of the ticket's peer
+ */
+export async function createIssuer(
+  modules: BuildModules,
+  ticket: string,
+  witness: PrivateKey
+): Promise<() => Promise<Credentials>> {
+  const { network, invitation } = parseTicket(ticket)
+  invariant(invitation !== undefined, 'a ticket that is made with keys has an invitation')
+  const terms = { secret: invitation.secret, document: Buffer.from(invitation.document, 'base64') }
+  const real = await acceptInvitation(terms, { network, peer: witness.publicKey.toString(), nowMs: Date.now() })
+  const model = JSON.parse(Buffer.from(real).toString()) as CertificateJson
+  const [bearer, confirmer] = [modules.bearerKey(invitation.secret), toFastKey(witness)]
+  const invited = { body: modules.canonicalBytes(model.invitation.signed) }
+  return async () => {
+    const identity = await generateKeyPair('Ed25519')
+    const signed = { ...model.signed, peer: identity.publicKey.toString(), serial: toHex(randomBytes(16)) }
+    const body = modules.canonicalBytes(signed)
+    const signatures = [{ ...model.signatures[0], sig: toHex(await bearer.sign(body)) }]
+    const sig = toHex(await confirmer.sign(modules.confirmedBytes({ certificate: { body }, invitation: invited })))
+    const bytes = modules.canonicalBytes({ ...model, signed, signatures, confirmation: { witness: 0, sig } })
+    return { identity, certificate: Buffer.from(bytes).toString('base64') }
+  }
+}
+
+/** Imports a key once. libp2p imports it for each signature. */
+export function toFastKey({ raw, publicKey }: PrivateKey): SigningKey {
+  const toText = (start: number): string => Buffer.from(raw).toString('base64url', start, start + 32)
+  const key = createPrivateKey({ format: 'jwk', key: { crv: 'Ed25519', kty: 'OKP', d: toText(0), x: toText(32) } })
+  return { publicKey, sign: bytes => sign(null, bytes.subarray(), key) }
+}
+
+function toHex(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex')
+}

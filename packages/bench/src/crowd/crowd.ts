@@ -1,0 +1,89 @@
+import { randomBytes } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { invariant, type Announcement, type AnnouncementContent } from '@instar/core'
+import type { PrivateKey } from '@libp2p/interface'
+import type { BuildModules } from './build-modules.js'
+import { toFastKey, type Credentials } from './credentials.js'
+import { VirtualClock } from './virtual-clock.js'
+
+export interface Member {
+  readonly peer: string
+  readonly identity: PrivateKey
+  /** The member's position in the current roll-out, from 0 to 1. */
+  place: number
+  /** Changes the member's state. Call it in a task of the crowd's clock. */
+  setState(content: AnnouncementContent): void
+}
+
+/** One announcement of a played member. */
+export interface Published {
+  readonly statement: Announcement
+  readonly envelope: Uint8Array
+  /** The form for gossip, before compression. */
+  readonly message: Uint8Array
+}
+
+const regionCount = 5
+
+/** Played members. Each has the measured build's own publisher, which decides on a virtual clock which states it announces. */
+export class Crowd {
+  readonly clock = new VirtualClock()
+  readonly members: Member[] = []
+  readonly #modules: BuildModules
+  readonly #network: string
+  readonly #published: Published[] = []
+  #warning: string | undefined
+
+  constructor(modules: BuildModules, network: string) {
+    this.#modules = modules
+    this.#network = network
+  }
+
+  /** Adds a member, which announces this state at the next tick. */
+  add({ identity, certificate }: Credentials, content: AnnouncementContent): void {
+    const index = this.members.length
+    const own = { name: `home-${index}`, labels: { region: `r${index % regionCount}` } }
+    const run = { id: randomBytes(8).toString('hex'), startedMs: Date.now(), chosen: 0, refusesCommands: false }
+    const peer = identity.publicKey.toString()
+    const member: Member = { peer, identity, place: 0, setState: state => publisher.announce({ ...state, ...own }) }
+    const publisher = new this.#modules.AnnouncementPublisher({
+      network: this.#network,
+      peer,
+      identity: toFastKey(identity),
+      bootEpoch: 1,
+      run: { standing: 'alone', describe: () => run },
+      rates: this.#modules.defaultRates,
+      livePeers: () => this.members.length,
+      place: () => member.place,
+      now: () => this.clock.nowMs,
+      log: { warn: (detail: object) => (this.#warning = JSON.stringify(detail)) },
+      ownCertificate: () => certificate,
+      publish: (message: Uint8Array): void => this.#collect(publisher.envelope, message)
+    })
+    this.members.push(member)
+    this.clock.after(0, () => {
+      publisher.start()
+      member.setState(content)
+    })
+  }
+
+  /** Advances the clock to its next tasks. Returns the announcements that they have caused. */
+  async advance(): Promise<Published[]> {
+    this.clock.advance()
+    await nextTurn()
+    if (this.#warning !== undefined) throw new Error(`a played member could not announce: ${this.#warning}`)
+    return this.#published.splice(0)
+  }
+
+  #collect(envelope: Uint8Array, message: Uint8Array): void {
+    const statement = this.#modules.readStoredAnnouncement(envelope)
+    invariant(statement !== undefined, 'the build reads its own announcement')
+    this.#published.push({ statement, envelope, message })
+  }
+}
+
+/** Returns the part of an announcement that describes the peer's state. */
+export function toContent(statement: Announcement): AnnouncementContent {
+  const ofSender = ['format', 'network', 'peer', 'epoch', 'seq', 'run', 'certificate']
+  return Object.fromEntries(Object.entries(statement).filter(([key]) => !ofSender.includes(key))) as AnnouncementContent
+}

@@ -1,0 +1,194 @@
+// The timeline of a patch with the default schedule, on the crowd's virtual clock. Each member goes through the states that a real peer of
+// the build has gone through. This file adds only their times, the waits for earlier waves, and a failure. A wave begins when enough
+// commits have been *announced*, so a build that delays them gets a longer roll-out.
+
+import {
+  chainIdPrefixLength,
+  comparePhases,
+  defined,
+  invariant,
+  namePeers,
+  placeOf,
+  sortIntoWaves,
+  type AnnouncementContent,
+  type Phase,
+  type VersionRef
+} from '@instar/core'
+import type { Crowd, Member, Published } from './crowd.js'
+
+export interface PlayedRollOutInit {
+  readonly crowd: Crowd
+  /** The states of a real peer during a patch from version 1 to version 2, up to its commit. */
+  readonly recording: readonly AnnouncementContent[]
+  readonly from: VersionRef
+  /** The new version, with its whole chain id. */
+  readonly to: VersionRef
+  /** The real peer has a place in the waves, but no played member waits for it. */
+  readonly realPeer: string
+  /** If true, all members get ready, but no wave begins. */
+  readonly isHeld?: boolean
+}
+
+const trialMs = 60_000
+/** Each of these phases lasts between half of this time and one and a half times as long. Other phases last one tick. */
+const phaseMs: Partial<Record<Phase, number>> = { fetching: 2000, rehearsing: 1000, preparing: 500, draining: 50 }
+/** A member learns of a release, or of the end of a wave, within this time. */
+const gossipMs = 2000
+const passedShare = 0.8
+const waitsForMax = 3
+
+/** Moves the played members through one roll-out. */
+export class PlayedRollOut {
+  /** The index of the real peer's wave. */
+  readonly realWave: number
+  readonly #init: PlayedRollOutInit
+  readonly #waves: ReadonlyArray<readonly Member[]>
+  readonly #untilReady: readonly AnnouncementContent[]
+  readonly #fromSwitch: readonly AnnouncementContent[]
+  readonly #startMs: number
+  readonly #startWallMs = Date.now()
+  /** When each member has begun each of the steps that it announces. */
+  readonly #stepsMs = new Map<Member, number[]>()
+  /** The members that are ready, each with the index of its wave. */
+  readonly #waiting = new Map<Member, number>()
+  readonly #committed = new Set<string>()
+  #wave = -1
+  #begunCount = 0
+  #waitingState: AnnouncementContent
+
+  constructor(init: PlayedRollOutInit) {
+    const { crowd, recording, to, realPeer } = init
+    this.#init = init
+    this.#startMs = crowd.clock.nowMs
+    const states = recording.map(state => this.#retarget(state))
+    const switchIndex = states.findIndex(state => comparePhases(phaseOf(state), 'preparing') >= 0)
+    this.#untilReady = states.slice(0, switchIndex)
+    this.#fromSwitch = states.slice(switchIndex)
+    const [switching] = this.#fromSwitch
+    invariant(
+      switching !== undefined && phaseOf(switching) === 'preparing',
+      'the recording has the start of the switch'
+    )
+    this.#waitingState = { ...switching, steps: switching.steps?.replace(/ u\d+$/, '') }
+
+    for (const member of crowd.members) member.place = placeOf(member.peer, to.chainId)
+    const line = [...crowd.members, undefined].map(member => {
+      const { peer, place } = member ?? { peer: realPeer, place: placeOf(realPeer, to.chainId) }
+      return { member, peer, place, labels: {}, groups: [], status: 'waiting' as const }
+    })
+    const waves = sortIntoWaves([{ type: 'waves' }], line)
+    this.realWave = waves.findIndex(wave => wave.some(({ peer }) => peer === realPeer))
+    this.#waves = waves.map(wave => wave.flatMap(({ member }) => member ?? []))
+    this.#maybeBeginWaves()
+    for (const [index, wave] of this.#waves.entries())
+      for (const member of wave)
+        this.#afterGossip(() =>
+          this.#walk(member, this.#untilReady, () => {
+            this.#waiting.set(member, index)
+            this.#decide(member)
+          })
+        )
+  }
+
+  /** The index of the newest wave that has begun. */
+  get wave(): number {
+    return this.#wave
+  }
+
+  get committedShare(): number {
+    return this.#committed.size / this.#init.crowd.members.length
+  }
+
+  /** The virtual time since the release. */
+  get elapsedMs(): number {
+    return this.#init.crowd.clock.nowMs - this.#startMs
+  }
+
+  /** Advances the virtual clock to the next events, and returns their announcements. */
+  async advance(): Promise<Published[]> {
+    const { crowd, to } = this.#init
+    const published = await crowd.advance()
+    for (const { statement } of published) if (statement.floor === to.version) this.#committed.add(statement.peer)
+    this.#maybeBeginWaves()
+    return published
+  }
+
+  /** Lets the first played member in the order roll back, at this virtual time after now. */
+  failFirstMember(delayMs: number): void {
+    const [member] = this.#waves.flat() as [Member]
+    const versions = [{ ...this.#shortRef(), phase: 'rolledBack' as const, reason: 'it crashed' }]
+    this.#init.crowd.clock.after(delayMs, () => this.#enter(member, { ...this.#waitingState, versions }))
+  }
+
+  #maybeBeginWaves(): void {
+    while (this.#wave < this.#waves.length - 1 && this.#committed.size >= passedShare * this.#begunCount) {
+      this.#begunCount += this.#waves[++this.#wave]?.length ?? 0
+      const begun = this.#waves.slice(0, this.#wave + 1).flat()
+      const awaited = begun.map(({ peer }) => peer).filter(peer => !this.#committed.has(peer))
+      const reason = `wave ${this.#wave + 1} waits for ${namePeers(awaited)}`
+      const wait = { kind: 'peers' as const, for: awaited.slice(0, waitsForMax) }
+      this.#waitingState = {
+        ...this.#waitingState,
+        versions: [{ ...this.#shortRef(), phase: 'waiting', reason, wait }]
+      }
+      for (const member of this.#waiting.keys()) this.#afterGossip(() => this.#decide(member))
+    }
+  }
+
+  #decide(member: Member): void {
+    const wave = this.#waiting.get(member)
+    if (wave === undefined) return
+    if (wave > this.#wave || this.#init.isHeld === true) return this.#enter(member, this.#waitingState)
+    this.#waiting.delete(member)
+    this.#walk(member, this.#fromSwitch)
+  }
+
+  #walk(member: Member, [state, ...rest]: readonly AnnouncementContent[], onEnd?: () => void): void {
+    if (state === undefined) return onEnd?.()
+    this.#enter(member, state)
+    const phase = phaseOf(state)
+    const lastsMs = phase === 'trial' ? trialMs : (phaseMs[phase] ?? 0) * (0.5 + Math.random())
+    const isEndOfPhase = rest[0] === undefined || phaseOf(rest[0]) !== phase
+    this.#init.crowd.clock.after(isEndOfPhase ? lastsMs : 0, () => this.#walk(member, rest, onEnd))
+  }
+
+  /** Gives the steps the member's own times, to the millisecond. Equal times would compress better than real ones. */
+  #enter(member: Member, state: AnnouncementContent): void {
+    const times = this.#stepsMs.get(member) ?? []
+    this.#stepsMs.set(member, times)
+    const words = (state.steps?.split(' ').slice(1) ?? []).map((word, i) => {
+      const atMs = (times[i] ??= this.#startWallMs + this.elapsedMs + Math.floor(20 * Math.random()))
+      return `${word[0]}${Math.max(0, atMs - (times[i - 1] ?? 0))}`
+    })
+    member.setState({ ...state, ...defined({ steps: state.steps && [this.#init.to.version, ...words].join(' ') }) })
+  }
+
+  #afterGossip(task: () => void): void {
+    this.#init.crowd.clock.after(gossipMs * Math.random(), task)
+  }
+
+  #shortRef(): VersionRef {
+    const { version, chainId } = this.#init.to
+    return { version, chainId: chainId.slice(0, chainIdPrefixLength) }
+  }
+
+  /** Replaces versions 1 and 2 of a recorded state by the versions of this roll-out. */
+  #retarget(state: AnnouncementContent): AnnouncementContent {
+    const toRef = (recorded: number): VersionRef => (recorded === 1 ? this.#init.from : this.#shortRef())
+    const toVersion = (recorded: number): number => toRef(recorded).version
+    const { running, floor, newest, served, versions, untested } = state
+    return {
+      ...state,
+      running: toRef(running.version),
+      floor: toVersion(floor),
+      newest: toVersion(newest),
+      versions: versions.map(each => ({ ...each, ...toRef(each.version) })),
+      ...(served && { served: [1, toVersion(served[1])] }),
+      ...defined({ untested: untested && toVersion(untested) })
+    }
+  }
+}
+
+function phaseOf({ versions, floor, newest }: AnnouncementContent): Phase {
+  return versions[0]?.phase ?? (floor === newest ? 'committed' : 'known')
+}

@@ -1,0 +1,101 @@
+import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { closeSync, openSync, readFileSync } from 'node:fs'
+import { createServer, type AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import type { PeerStatus } from '@instar/local-network'
+import { privateKeyFromProtobuf } from '@libp2p/crypto/keys'
+import type { PrivateKey } from '@libp2p/interface'
+import type { Build } from '../other-build.js'
+import { getText, Probe } from '../probe/probe.js'
+
+/** The measured peer. Unlike a `LocalPeer`, it prints no JSON for each announcement, and its start has no time limit. */
+export class RealPeer {
+  readonly probe: Probe
+  readonly httpPort: number
+  readonly #build: Build
+  readonly #directory: string
+  readonly #listen: string
+  #child: ChildProcess | undefined
+
+  private constructor(build: Build, directory: string, [port = 0, httpPort = 0]: number[], isProfiled: boolean) {
+    this.#build = build
+    this.#directory = directory
+    this.#listen = `/ip4/127.0.0.1/tcp/${port}`
+    this.httpPort = httpPort
+    this.probe = new Probe({ socketPath: this.#path('probe.sock'), port, isProfiled })
+  }
+
+  /** Creates a network in an empty folder, but does not start its peer. */
+  static async create(build: Build, directory: string, isProfiled: boolean): Promise<RealPeer> {
+    const peer = new RealPeer(build, directory, await findFreePorts(2), isProfiled)
+    await peer.run('network', 'create', '--class', build.fixture('store'), '--no-passphrase')
+    return peer
+  }
+
+  get identity(): PrivateKey {
+    return privateKeyFromProtobuf(readFileSync(this.#path('peer/identity.key')))
+  }
+
+  get address(): string {
+    return `${this.#listen}/p2p/${this.identity.publicKey.toString()}`
+  }
+
+  start(): void {
+    const output = openSync(this.#path('output'), 'a')
+    const options = ['--data', this.#path('peer'), '--listen', this.#listen, '--http', `127.0.0.1:${this.httpPort}`]
+    this.#child = spawn(process.execPath, [this.#build.instarPath, 'peer', 'start', ...options], {
+      env: { ...process.env, ...this.probe.env },
+      stdio: ['ignore', output, output]
+    }).on('exit', () => (this.#child = undefined))
+    closeSync(output)
+  }
+
+  async stop(): Promise<void> {
+    if (this.#child?.kill() === true) await once(this.#child, 'exit')
+  }
+
+  /** @throws Error with the peer's last output */
+  assertRunning(): void {
+    if (this.#child === undefined)
+      throw new Error(`the peer has ended: ${readFileSync(this.#path('output'), 'utf8').slice(-1000)}`)
+  }
+
+  /** Runs a command with the network's keys, and returns its output. @throws Error if the command fails */
+  async run(...words: readonly string[]): Promise<string> {
+    const args = [this.#build.instarPath, ...words, '--data', 'peer', '--keys', 'keys']
+    // A release writes its proposal to the working directory.
+    return (await promisify(execFile)(process.execPath, args, { cwd: this.#directory })).stdout.trim()
+  }
+
+  /** Returns the body of a response of the control API. */
+  get(path: string): Promise<string> {
+    const [name = '', value] = readFileSync(this.#path('peer/control.auth'), 'utf8').trim().split(': ')
+    return getText({ socketPath: this.#path('peer/control.sock'), path: `/v1/${path}`, headers: { [name]: value } })
+  }
+
+  async status(): Promise<PeerStatus> {
+    return JSON.parse(await this.get('status')) as PeerStatus
+  }
+
+  #path(name: string): string {
+    return join(this.#directory, name)
+  }
+}
+
+/** Calls the service once. Returns whether the call has succeeded. */
+export function tryCall(port: number): Promise<boolean> {
+  return getText({ host: '127.0.0.1', port, path: '/read?args=[0]' }).then(
+    () => true,
+    () => false
+  )
+}
+
+async function findFreePorts(count: number): Promise<number[]> {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
+  await Promise.all(servers.map(server => once(server, 'listening')))
+  const ports = servers.map(server => (server.address() as AddressInfo).port)
+  await Promise.all(servers.map(server => once(server.close(), 'close')))
+  return ports
+}

@@ -1,0 +1,232 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import type { AnnouncementContent } from '@instar/core'
+import { endedChildrenMs } from '../processes/usage.js'
+import { Worker } from '../processes/worker.js'
+import { toContent, type Published } from './crowd.js'
+import { withPlayedNetwork, type PlayedNetwork, type PlayedNetworkInit } from './played-network.js'
+import { PlayedRollOut } from './played-roll-out.js'
+
+export type CallerRequest = { readonly port: number } | 'stop'
+export type CallerResult = Readonly<Record<'slowestMs' | 'failedCount', number>>
+
+interface StageOptions {
+  readonly recording: readonly AnnouncementContent[]
+  readonly quick: boolean
+}
+
+/** One part of the suite. Its results have the keys of `units`. */
+export interface Stage<Metric extends string = string> {
+  readonly name: string
+  readonly units: Readonly<Record<Metric, string>>
+  run(network: PlayedNetwork, options: StageOptions): Promise<Readonly<Record<NoInfer<Metric>, number>>>
+}
+
+const defineStage = <Metric extends string>(stage: Stage<Metric>): Stage => stage
+
+/** The stages in their order. The burst leaves a paused roll-out, so it is the last. */
+export const stages: readonly Stage[] = [
+  defineStage({ name: 'join', units: { cpu: 's', time: 's', received: 'MB', memory: 'MB' }, run: measureJoin }),
+  defineStage({ name: 'idle', units: { cpu: '% of a core', sent: 'MB/day', memory: 'MB' }, run: measureIdle }),
+  defineStage({
+    name: 'release',
+    units: {
+      cpu: 's',
+      received: 'MB',
+      sent: 'MB',
+      memory: 'MB',
+      'plan cpu': 's',
+      'dashboard cpu': 's',
+      'dashboard size': 'MB',
+      'announcements per member': 'announcements',
+      'announcements of the peer': 'announcements',
+      'wave of the peer': 'wave',
+      'played time': 's',
+      'replay time': 's',
+      'early upgrades': 'upgrades',
+      'unfinished roll-outs': 'roll-outs'
+    },
+    run: measureRelease
+  }),
+  defineStage({
+    name: 'restart',
+    units: { cpu: 's', time: 's', 'cpu until all are live': 's', memory: 'MB' },
+    run: measureRestart
+  }),
+  defineStage({
+    name: 'burst',
+    units: {
+      cpu: 's',
+      rate: '1/s',
+      'passed on': '%',
+      'failure known': 's',
+      'lost reports': 'reports',
+      'slowest call': 'ms',
+      'failed calls': 'calls'
+    },
+    run: measureBurst
+  })
+]
+
+const dashboardRequests = ['overview', 'status', 'names', 'roll-out']
+const burstPerSecond = 1000
+const minuteMs = 60_000
+
+/** Returns the states of a real peer during a patch. Among only four members, a peer announces each of them. */
+export function recordPatch({ build, signal }: PlayedNetworkInit): Promise<AnnouncementContent[]> {
+  return withPlayedNetwork({ build, signal, memberCount: 4 }, async network => {
+    const { neighbours } = network
+    await measureJoin(network)
+    await publishPatch(network, '--schedule', 'eager', '--stable', '1s')
+    await network.until('the peer has committed a patch', () => neighbours.real.floor === 2)
+    return neighbours.heard.filter(({ newest }) => newest === 2).map(toContent)
+  })
+}
+
+/** Instar 0.4.0 fetches one page of members a minute, unless gossip about an unknown member hurries it. */
+async function measureJoin(network: PlayedNetwork) {
+  const { neighbours, peer, init } = network
+  const { counts } = neighbours
+  const cost = await network.measure('join', async () => {
+    await neighbours.connect()
+    let checkedCount = 0
+    await network.until('the peer knows all members', async () => {
+      const { syncs } = counts
+      await neighbours.provokeSync()
+      const hasSynced = await network.poll(() => counts.syncs > syncs, 3000)
+      // A status costs the peer time, so ask only when the syncs bring no more members.
+      if (hasSynced && counts.emptySyncs === checkedCount) return false
+      checkedCount = counts.emptySyncs
+      return (await peer.status()).peerCounts.admitted === init.memberCount
+    })
+  })
+  await network.until('the peer gossips', () => neighbours.isListening)
+  return cost
+}
+
+async function measureIdle(network: PlayedNetwork, { quick }: StageOptions) {
+  const rest = (ms: number) => wait(quick ? ms / 20 : ms, undefined, { signal: network.init.signal })
+  await rest(minuteMs / 4)
+  const { cpu, sent, time, memory } = await network.measure('idle', () => rest(minuteMs))
+  return { cpu: (100 * cpu) / time, sent: (86_400 * sent) / time, memory }
+}
+
+async function measureRelease(network: PlayedNetwork, { recording, quick }: StageOptions) {
+  const { neighbours, peer, crowd } = network
+  const before = { seq: neighbours.real.seq, sent: neighbours.counts.sent, commandsMs: endedChildrenMs() }
+  const from = neighbours.real.running
+  const publishing = await network.measure('plan', () => publishPatch(network, ...(quick ? ['--stable', '1s'] : [])))
+  const planMs = endedChildrenMs() - before.commandsMs
+  const to = await neighbours.sync()
+  const rollOut = new PlayedRollOut({ crowd, recording, from, to, realPeer: neighbours.real.peer })
+  let isEarly = false
+  async function playUntil(committedShare: number): Promise<void> {
+    while (crowd.clock.hasTimers && rollOut.committedShare < committedShare) {
+      await network.replay(await rollOut.advance())
+      // The played waves do not count the real peer, so they may lag behind the real ones by one.
+      isEarly ||= rollOut.wave < rollOut.realWave - 1 && hasBegun(neighbours.real, to.version)
+    }
+    await network.drain()
+  }
+  const first = await network.measure('release-1', () => playUntil(0.1))
+  let bodies: string[] = []
+  const dashboard = await network.measure('dashboard', async () => {
+    bodies = await Promise.all(dashboardRequests.map(path => peer.get(path)))
+  })
+  const second = await network.measure('release-2', () => playUntil(Infinity))
+  const trial = await network.measure('release-3', () =>
+    network.poll(() => neighbours.real.floor === to.version, 3 * minuteMs)
+  )
+  const isComplete = async () => (JSON.parse(await peer.get('roll-out')) as { outcome: string }).outcome === 'complete'
+  const sum = (key: keyof typeof trial): number => publishing[key] + first[key] + second[key] + trial[key]
+  return {
+    cpu: sum('cpu'),
+    received: sum('received'),
+    sent: sum('sent'),
+    memory: second.memory,
+    'plan cpu': planMs / 1000,
+    'dashboard cpu': dashboard.cpu,
+    'dashboard size': Buffer.byteLength(bodies.join('')) / 1e6,
+    'announcements per member': (neighbours.counts.sent - before.sent) / crowd.members.length,
+    'announcements of the peer': neighbours.real.seq - before.seq,
+    'wave of the peer': rollOut.realWave + 1,
+    'played time': rollOut.elapsedMs / 1000,
+    'replay time': first.time + second.time,
+    'early upgrades': Number(isEarly),
+    'unfinished roll-outs': Number(!(await network.poll(isComplete, minuteMs / 4, 3000)))
+  }
+}
+
+async function measureRestart(network: PlayedNetwork) {
+  const { neighbours, peer, init } = network
+  const { cpu, time } = await network.measureRestart()
+  await network.measure('reconnect', async () => {
+    await neighbours.connect()
+    await network.until('the peer gossips', () => neighbours.isListening)
+    async function areAllLive(): Promise<boolean> {
+      const { admitted, silent } = (await peer.status()).peerCounts
+      return admitted === init.memberCount && silent === 0
+    }
+    await network.until('the peer finds all members live', areAllLive, 3000)
+  })
+  const { cpuMs, residentBytes } = await peer.probe.usage()
+  return { cpu, time, 'cpu until all are live': cpuMs / 1000, memory: residentBytes / 1e6 }
+}
+
+/** All members get ready, and their announcements arrive at a fixed rate. The first member's failure comes last, without any priority. */
+async function measureBurst(network: PlayedNetwork, { recording }: StageOptions) {
+  const { neighbours, peer, init } = network
+  const burst = await prepareBurst(network, recording)
+  const unrelayedBefore = neighbours.unrelayedCount
+  const isPaused = async () => (await peer.status()).versions.some(({ reason }) => reason?.includes('paused'))
+  const caller = new Worker<CallerRequest, CallerResult>(new URL('./caller/main.js', import.meta.url), init.signal)
+  try {
+    await caller.ask({ port: peer.httpPort })
+    let [sendingMs, knownMs] = [NaN, NaN]
+    const { cpu } = await network.measure('burst', async () => {
+      const startMs = performance.now()
+      for (const each of burst) await network.sendPaced(each, burstPerSecond)
+      sendingMs = performance.now() - startMs
+      if (await network.poll(isPaused, minuteMs, 500)) knownMs = performance.now() - startMs - sendingMs
+      await network.drain()
+    })
+    const calls = await caller.ask('stop')
+    return {
+      cpu,
+      rate: (1000 * burst.length) / sendingMs,
+      'passed on': 100 * (1 - (neighbours.unrelayedCount - unrelayedBefore) / burst.length),
+      'failure known': knownMs / 1000,
+      'lost reports': Number(Number.isNaN(knownMs)),
+      'slowest call': calls.slowestMs,
+      'failed calls': calls.failedCount
+    }
+  } finally {
+    await caller.end()
+  }
+}
+
+async function prepareBurst(network: PlayedNetwork, recording: StageOptions['recording']): Promise<Published[]> {
+  const { neighbours, peer, crowd } = network
+  const { running: from, peer: realPeer } = neighbours.real
+  if (neighbours.real.floor < neighbours.real.newest) throw new Error('the peer has not committed the last release')
+  await publishPatch(network)
+  const rollOut = new PlayedRollOut({ crowd, recording, from, to: await neighbours.sync(), realPeer, isHeld: true })
+  if (rollOut.realWave === 0) throw new Error('the real peer has drawn the first place, so run the suite again')
+  rollOut.failFirstMember(minuteMs)
+  const burst: Published[] = []
+  while (rollOut.elapsedMs < minuteMs) burst.push(...(await rollOut.advance()))
+  const isReady = async () => (await peer.status()).versions.some(({ phase }) => phase === 'waiting')
+  await network.until('the peer is ready', isReady, 500)
+  // A build may announce twice that it is ready. Keep the newest announcement, so that all builds get the same burst.
+  const failure = burst.splice(-1)
+  return [...new Map(burst.map(each => [each.statement.peer, each])).values(), ...failure]
+}
+
+/** On an overloaded machine, a replay of calls can find a good version slow. So the patch has none. */
+function publishPatch({ peer, neighbours, init }: PlayedNetwork, ...options: readonly string[]): Promise<string> {
+  const module = init.build.fixture(neighbours.real.floor === 1 ? 'store-patch' : 'store')
+  return peer.run('release', module, '--yes', '--no-wait', '--timeout', '10m', '--health', 'replay:off', ...options)
+}
+
+function hasBegun({ running, versions }: AnnouncementContent, version: number): boolean {
+  return running.version === version || versions.some(({ phase }) => phase === 'preparing')
+}
