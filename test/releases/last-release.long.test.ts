@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion, isLaterRelease } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import { describe, expect, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
 import { releases } from './home.js'
@@ -25,6 +26,9 @@ import { optedIn } from './updates.js'
 const timeout = 2_400_000
 const [a, b, c] = ['peer-1', 'peer-2', 'peer-3'] as const
 const runsPrograms = ['--allow-programs']
+/** The patch crashes only in a host that serves calls. Builds and rehearsals use Node's permission model. */
+const crashingPatch = `export { default } from './tally.js'
+if (!('permission' in process)) setTimeout(() => process.exit(7), 1000)`
 
 async function expectNoBans({ home }: Installation, peers: readonly string[]): Promise<void> {
   for (const peer of peers) expect(await readFile(join(home, peer, 'log'), 'utf8')).not.toContain('banned')
@@ -263,6 +267,46 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     await current.release('one', 4)
     await expectBothAt(4)
     await expectNoBans(current, ['one', 'two'])
+  })
+
+  test.for([
+    ['the last release', 'old-2'],
+    ['this build', 'new-2']
+  ] as const)('complete a good release, and stop a bad one that fails first at a peer of %s', async ([, canary]) => {
+    const { home, last, current } = await createInstallations()
+    const peers = Object.entries({ 'old-1': last, 'new-1': current, 'old-2': last, 'new-2': current })
+    await last.create('old-1')
+    for (const [peer, instar] of peers.slice(1))
+      await instar.start(peer, await last.ticket('old-1'), ['--label', `host=${peer}`])
+    async function allReach(what: string, holds: (status: PeerStatus, peer: string) => boolean): Promise<void> {
+      for (const [peer, instar] of peers) await instar.until(peer, what, status => holds(status, peer))
+    }
+    await allReach('knows all members', ({ peerCounts }) => peerCounts.admitted === 3)
+
+    // Each wave has one peer, so peers of both kinds wait for each other.
+    const schedule = `canary:host=${canary} and waves`
+    await last.release('old-1', 2, undefined, schedule)
+    await allReach(
+      'hears all commits',
+      status => [status, ...status.peers].filter(each => each.floor === 2).length === 4
+    )
+
+    await last.release('old-1', 3, crashingPatch, schedule, '--stable', '1h')
+    await allReach('stops version 3', ({ running, versions }, peer) => {
+      const { phase = '', reason = '' } = versions.find(({ version }) => version === 3) ?? {}
+      return (
+        running.version === 2 && (peer === canary ? /rolledBack|failed/.test(phase) : /paused.*failed/.test(reason))
+      )
+    })
+    for (const [peer, instar] of peers) {
+      const log = await readFile(join(home, peer, 'log'), 'utf8')
+      expect(/"version":3,.*"preparing"/.test(log), peer).toBe(peer === canary)
+      expect(await instar.call(peer, 'add', '1')).toBe(1)
+    }
+    await expectNoBans(
+      last,
+      peers.map(([peer]) => peer)
+    )
   })
 
   test('a peer of the last release joins a private network of this build, and takes its release', async () => {
