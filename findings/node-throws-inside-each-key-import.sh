@@ -3,7 +3,7 @@
 # Guess:  a valid key and a valid signature raise no exception, so the depth of the caller's stack does not matter.
 # Seen:   Node 24.21.0 throws and catches exceptions inside each such call, to find out the type of the key. Each of them captures a stack
 #         trace. Node 22.22.2 throws none.
-# So:     set `Error.stackTraceLimit` to 0 around the call, if many keys are used once.
+# So:     if many keys are used only once, verify with a library that takes raw keys.
 set -euo pipefail
 cd "$(mktemp -d)"
 trap 'rm -rf "$PWD"' EXIT

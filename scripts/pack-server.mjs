@@ -2,7 +2,7 @@
 // that a peer needs, in the same layout. So it runs the same files that the tests have run.
 
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, realpathSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 
 const root = dirname(import.meta.dirname)
@@ -26,7 +26,7 @@ export function packServer(destination, tarOptions = ['--gzip']) {
   const options = [
     ...['--create', ...tarOptions, '--file', partial, '--transform=s,^,instar/,S', '--hard-dereference'],
     ...['--owner=0', '--group=0', '--mode=go=rX'],
-    ...['*.map', '.tsbuildinfo', 'dist/bundled/compiled'].map(pattern => `--exclude=${pattern}`)
+    ...['*.map', '.tsbuildinfo', 'dist/bundled/compiled', ...listForeignSodium()].map(pattern => `--exclude=${pattern}`)
   ]
   try {
     execFileSync('tar', [...options, '--files-from=-'], { cwd: root, input: paths.join('\n') })
@@ -35,6 +35,12 @@ export function packServer(destination, tarOptions = ['--gzip']) {
     rmSync(partial, { force: true })
   }
   return name
+}
+
+/** Lists libsodium's builds for other machines, which have over 20 MB. */
+function listForeignSodium() {
+  const folder = 'node_modules/sodium-native/prebuilds'
+  return readdirSync(join(root, folder)).flatMap(name => (name === platform ? [] : `${folder}/${name}`))
 }
 
 /** Lists the folders of all packages that the command needs at run time. A package inside another one is left out. */

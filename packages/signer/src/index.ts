@@ -59,6 +59,7 @@ export { assertUsablePassphrase, type PassphraseSource } from './keys/unlocking.
 export { admissionPagesRuntime } from './metadata/admission-page.js'
 export type { AdmissionMetadata, Exclusion, GroupConfiguration } from './metadata/admission.js'
 export { delegatedRoles, documentBytesMax, metadataRoles, type MetadataRole } from './metadata/document.js'
+export { verifyEd25519 } from './metadata/ed25519.js'
 export type { Expiry } from './metadata/expiry.js'
 export type { HaltOrder } from './metadata/halt.js'
 export { lacksRevocations, listedAdmission, missingPages } from './trust/admission-pages.js'

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { createPublicKeyOf, verifies, type Scheme } from '../src/metadata/public-key.js'
+import { maybeLoadSodium, verifiedBeforeSodium, verifyEd25519 } from '../src/metadata/ed25519.js'
 import { parseSignatures } from '../src/metadata/document.js'
 
 interface Vectors {
@@ -33,7 +34,12 @@ describe.each(files)('%s', file => {
     expect(new Set(tests.map(each => each.result))).toEqual(new Set(['valid', 'invalid']))
   })
 
-  it('gives the expected results', () => {
+  it.each(['without', 'with'])('gives the expected results %s libsodium', mode => {
+    if (mode === 'with') {
+      expect(maybeLoadSodium()).toBeDefined()
+      for (let i = 0; i <= verifiedBeforeSodium; i++)
+        verifyEd25519(Buffer.alloc(32, 9), Buffer.of(i), Buffer.alloc(64, 255))
+    }
     const wrong = tests.filter(
       ({ key, msg, sig, result }) => isTaken(vectors.scheme, key, msg, sig) !== (result === 'valid')
     )

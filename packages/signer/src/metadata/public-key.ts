@@ -2,6 +2,7 @@ import { createPublicKey, verify, type KeyObject } from 'node:crypto'
 import type { Json } from '@instar/core'
 import { canonicalHash, field, isObject, type JsonObject } from './canonical.js'
 import { isStrongPoint } from './ed25519-point.js'
+import { verifyEd25519 } from './ed25519.js'
 
 /** The supported signature schemes; Ed25519 is the default. A root may list keys of other schemes, but their signatures are ignored. */
 export const schemes = ['ed25519', 'ecdsa-sha2-nistp256'] as const
@@ -85,14 +86,7 @@ const keyObjects = new WeakMap<PublicKey, KeyObject>()
 function keyObjectOf(key: PublicKey): KeyObject {
   let object = keyObjects.get(key)
   if (object === undefined) {
-    object =
-      key.scheme === 'ed25519'
-        ? createPublicKey({
-            // Node imports a JWK much faster than DER.
-            key: { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(key.public, 'hex').toString('base64url') },
-            format: 'jwk'
-          })
-        : createPublicKey(key.public)
+    object = createPublicKey(key.public)
     keyObjects.set(key, object)
   }
   return object
@@ -108,6 +102,7 @@ const signatureText: Readonly<Record<Scheme, RegExp>> = {
 export function verifies(key: PublicKey, bytes: Uint8Array, sig: string): boolean {
   // Check the format first. Node's hex decoder stops at the first invalid digit, so it would accept a signature with trailing garbage.
   if (!signatureText[key.scheme].test(sig)) return false
+  if (key.scheme === 'ed25519') return verifyEd25519(Buffer.from(key.public, 'hex'), bytes, Buffer.from(sig, 'hex'))
   try {
     return verify(digestOf(key.scheme), bytes, keyObjectOf(key), Buffer.from(sig, 'hex'))
   } catch {
