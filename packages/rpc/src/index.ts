@@ -17,6 +17,7 @@ export {
   type GossipOutput,
   gateGossip,
   gateGossipOffers,
+  skipDeliveryRecords,
   gossipScoreOf,
   limitWindow,
   listeningService,

@@ -59,7 +59,10 @@ export class LookupService {
     // The roster's own strings cost no further memory.
     const toShared = (peer: string): string => roster().get(peer)?.announcement.peer ?? peer
     announcements.onHeard(({ peer }, from, admission) => {
-      if (admission.by !== 'nothing') setNewest(this.#trails, toShared(peer), toShared(from), admittedMax)
+      if (admission.by === 'nothing') return
+      // A move to the end for each announcement would make the map rebuild its table.
+      if (this.#trails.has(peer)) this.#trails.set(peer, toShared(from))
+      else setNewest(this.#trails, toShared(peer), toShared(from), admittedMax)
     })
     overlay.dialler.lookUp = peer => this.#maybeLookUp(peer)
     await overlay.handle(lookupProtocol, (stream, peer) => this.#serve(stream, peer), { maxInboundStreams: 64 })

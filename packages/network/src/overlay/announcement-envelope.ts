@@ -5,7 +5,7 @@
 //
 // A *short* envelope ends after the record. Only gossip carries it, and the receiver appends the credentials that it already has.
 
-import { hash, verify } from 'node:crypto'
+import { hash } from 'node:crypto'
 import {
   accept,
   announcementBytesMax,
@@ -17,6 +17,7 @@ import {
   type Announcement,
   type Verdict
 } from '@instar/core'
+import { verifyEd25519 } from '@instar/signer'
 import type { PrivateKey } from '@libp2p/interface'
 import { RecordEnvelope } from '@libp2p/peer-record'
 import { toString } from 'uint8arrays'
@@ -58,6 +59,42 @@ export interface Claim {
 /** The largest size of an announcement together with the signer's key, the payload type and the signature. */
 export const envelopeBytesMax = announcementBytesMax + 512
 
+/**
+ * A verified envelope, in the form in which a peer keeps thousands. Its parts are strings with one character for each byte, because an array
+ * of bytes costs more memory and garbage collection. All envelopes of a peer share one copy of the credentials.
+ */
+export class KeptEnvelope {
+  readonly #record: string
+  readonly #credentials: { readonly text: string; readonly hash: string }
+
+  /** @param withCredentials an envelope that has the same credentials. A short envelope needs it */
+  constructor(bytes: Uint8Array, withCredentials?: KeptEnvelope) {
+    this.#record = toText(bytes.subarray(0, recordEndOf(bytes)))
+    this.#credentials = withCredentials
+      ? withCredentials.#credentials
+      : { text: toText(credentialsOf(bytes)), hash: toHashText(parseRecord(bytes)) }
+  }
+
+  get credentialsLength(): number {
+    return this.#credentials.text.length
+  }
+
+  /** Whether a claim names the credentials of this envelope. */
+  hasCredentialsOf({ record }: Pick<Claim, 'record'>): boolean {
+    return toHashText(record) === this.#credentials.hash
+  }
+
+  /** Whether a claim is this envelope, in its short or its whole form. */
+  equals({ bytes }: Claim): boolean {
+    return toText(bytes) === (isShort(bytes) ? this.#record : this.#record + this.#credentials.text)
+  }
+
+  toBytes(): Uint8Array {
+    const { buffer, byteOffset, length } = Buffer.from(this.#record + this.#credentials.text, 'latin1')
+    return new Uint8Array(buffer, byteOffset, length)
+  }
+}
+
 /** Signs an announcement with the key of its peer. Returns the envelope that sync and `POST /v1/announcements` carry. */
 export async function sealAnnouncement(statement: Announcement, identity: PrivateKey): Promise<Uint8Array> {
   const { network, peer, certificate, ...fields } = statement
@@ -74,17 +111,12 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
   const signed = (await RecordEnvelope.seal(record, identity)).marshal()
   const length = Buffer.alloc(lengthBytes)
   length.writeUInt16BE(signed.length)
-  return join(length, signed, credentials)
-}
-
-/** Whether two whole envelopes have the same network, peer and certificate. */
-export function hasSameCredentials(a: Uint8Array, b: Uint8Array): boolean {
-  return Buffer.compare(credentialsOf(a), credentialsOf(b)) === 0
+  return new Uint8Array(Buffer.concat([length, signed, credentials]))
 }
 
 /** Returns the short form of an envelope if its peer's previous envelope has the same credentials, and otherwise the whole envelope. */
 export function shortenEnvelope(envelope: Uint8Array, previous: Uint8Array | undefined): Uint8Array {
-  const isSame = previous !== undefined && hasSameCredentials(envelope, previous)
+  const isSame = previous !== undefined && Buffer.compare(credentialsOf(envelope), credentialsOf(previous)) === 0
   return isSame ? envelope.subarray(0, recordEndOf(envelope)) : envelope
 }
 
@@ -97,7 +129,10 @@ export function completeEnvelope(
   envelopeOf: (peer: string) => Uint8Array | undefined
 ): Uint8Array | undefined {
   const record = parseRecord(bytes)
-  return record === undefined ? bytes : completeClaim({ bytes, record }, envelopeOf(toPeerId(record.key)))
+  if (record === undefined || !isShort(bytes)) return bytes
+  const known = envelopeOf(toPeerId(record.key))
+  const kept = known && new KeptEnvelope(known)
+  return kept?.hasCredentialsOf({ record }) === true ? new KeptEnvelope(bytes, kept).toBytes() : undefined
 }
 
 /** Returns the peer whose key a short or whole envelope names. Verifies no signature. */
@@ -117,33 +152,25 @@ export function parseClaim(bytes: Uint8Array, network: string): Verdict<Claim> {
   return accept({ bytes, record, signer, statement })
 }
 
-/** Whether a claim has its credentials, or can take them from `known`, a verified envelope of its signer. */
-export function canComplete(
-  { bytes, record }: Pick<Claim, 'bytes' | 'record'>,
-  known: Uint8Array | undefined
-): boolean {
-  if (!isShort(bytes)) return true
-  const before = known && parseRecord(known)
-  return before !== undefined && hasAt(record.payload, 0, before.payload.subarray(0, hashBytes))
-}
-
-/** Returns a claim's whole envelope in its own memory, or undefined if the credentials are unknown. See {@link canComplete}. */
-export function completeClaim(
-  claim: Pick<Claim, 'bytes' | 'record'>,
-  known: Uint8Array | undefined
-): Uint8Array | undefined {
-  if (!canComplete(claim, known)) return undefined
-  return known !== undefined && isShort(claim.bytes) ? join(claim.bytes, credentialsOf(known)) : join(claim.bytes)
+/** Whether a claim has its credentials, or can take them from `known`, the newest envelope of its signer. */
+export function canComplete(claim: Claim, known: KeptEnvelope | undefined): boolean {
+  return !isShort(claim.bytes) || known?.hasCredentialsOf(claim) === true
 }
 
 /**
- * Verifies a claim with the credentials of its whole envelope. A forged one gets the verdict `reject`, because it can never become valid
- * (§13). An announcement that another release may be able to read is ignored (§16).
+ * Verifies a claim. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that another release
+ * may be able to read is ignored (§16).
+ *
+ * @param known the newest envelope of the signer, which a short envelope needs. The result then has no certificate
  */
-export function verifyClaim({ record, signer, statement }: Claim, envelope: Uint8Array): Verdict<Announcement> {
-  if (envelope.length > envelopeBytesMax)
-    return reject('TooLarge', `${envelope.length} bytes with its credentials, but the limit is ${envelopeBytesMax}`)
+export function verifyClaim(claim: Claim, known?: KeptEnvelope): Verdict<Announcement> {
+  const { bytes: envelope, record, signer, statement } = claim
   if (!isSigned(record)) return reject('BadSignature', 'the signature is not valid')
+  if (isShort(envelope) && known?.hasCredentialsOf(claim) === true) {
+    if (envelope.length + known.credentialsLength > envelopeBytesMax)
+      return reject('TooLarge', `with its credentials, it exceeds ${envelopeBytesMax} bytes`)
+    return statement.verdict === 'accept' ? withCertificate(statement.value, undefined) : statement
+  }
   const credentials = parseCredentials(record, envelope)
   if (credentials.verdict !== 'accept') return credentials
   if (statement.verdict !== 'accept') return statement
@@ -158,7 +185,7 @@ export function verifyClaim({ record, signer, statement }: Claim, envelope: Uint
 /** Parses and verifies a whole envelope. See {@link verifyClaim}. */
 export function openAnnouncement(envelope: Uint8Array, network: string): Verdict<Announcement> {
   const claim = parseClaim(envelope, network)
-  return claim.verdict === 'accept' ? verifyClaim(claim.value, envelope) : claim
+  return claim.verdict === 'accept' ? verifyClaim(claim.value) : claim
 }
 
 /** Reads a stored announcement without verifying it again. */
@@ -199,8 +226,8 @@ function hashOf(credentials: Uint8Array): Buffer {
   return hash('sha256', credentials, 'buffer').subarray(0, hashBytes)
 }
 
-function recordEndOf([high = 0, low = 0]: Uint8Array): number {
-  return lengthBytes + high * 256 + low
+function recordEndOf(envelope: Uint8Array): number {
+  return lengthBytes + (envelope[0] ?? 0) * 256 + (envelope[1] ?? 0)
 }
 
 function isShort(envelope: Uint8Array): boolean {
@@ -211,15 +238,12 @@ function credentialsOf(envelope: Uint8Array): Uint8Array {
   return envelope.subarray(recordEndOf(envelope))
 }
 
-/** The result has its own memory. A small `Buffer` would keep Node's shared pool alive for as long as the announcement. */
-function join(...parts: readonly Uint8Array[]): Uint8Array {
-  const joined = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
-  let at = 0
-  for (const part of parts) {
-    joined.set(part, at)
-    at += part.length
-  }
-  return joined
+function toHashText(record: SignedRecord | undefined): string {
+  return record === undefined ? '' : toText(record.payload.subarray(0, hashBytes))
+}
+
+function toText({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString('latin1')
 }
 
 /**
@@ -260,16 +284,5 @@ function toPeerId(key: Uint8Array): string {
 }
 
 function isSigned({ key, lengthAndPayload, signature }: SignedRecord): boolean {
-  const jwk = { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(key).toString('base64url') }
-  // Node 24 throws and catches errors to find out the type of a key. Their stack traces would cost half as much as the verification.
-  const { stackTraceLimit } = Error
-  Error.stackTraceLimit = 0
-  try {
-    return verify(null, Buffer.concat([signedPrefix, lengthAndPayload]), { format: 'jwk', key: jwk }, signature)
-  } catch {
-    // The bytes are not a key, so no signature by them is valid.
-    return false
-  } finally {
-    Error.stackTraceLimit = stackTraceLimit
-  }
+  return verifyEd25519(key, Buffer.concat([signedPrefix, lengthAndPayload]), signature)
 }

@@ -1,17 +1,8 @@
-import {
-  accept,
-  ignore,
-  isSameJson,
-  listTrouble,
-  messageOf,
-  setNewest,
-  type Announcement,
-  type Verdict
-} from '@instar/core'
+import { accept, ignore, isSameJson, listTrouble, messageOf, setNewest, type Verdict } from '@instar/core'
 import type { Logger } from 'pino'
 import {
   canComplete,
-  completeClaim,
+  KeptEnvelope,
   envelopeBytesMax,
   parseClaim,
   shortenEnvelope,
@@ -19,26 +10,21 @@ import {
 } from './announcement-envelope.js'
 import type { GossipPriority } from './gossip-link.js'
 import type { Received, Topic } from './gossip.js'
+import type { HeardAnnouncement } from './heard-announcement.js'
 import type { Overlay } from './overlay.js'
 import { announcementTopicName } from './topics.js'
-
-/** The newest verified announcement of a peer. */
-interface Known {
-  readonly statement: Announcement
-  readonly envelope: Uint8Array
-}
 
 interface AnnouncementTopicInit {
   readonly overlay: Pick<Overlay, 'topic' | 'privacy' | 'peerId'>
   readonly network: string
   readonly log: Logger
   own(): Uint8Array | undefined
-  find(peer: string): Known | undefined
+  find(peer: string): HeardAnnouncement | undefined
   /** Whether the neighbour `from` may gossip the announcements of the peer `about`. */
   mayGossip(about: string, from: string): boolean
   isLiveMember(peer: string): boolean
   /** Verifies an announcement, and puts it into the roster. */
-  validate(claim: Claim, envelope: Uint8Array, from: string): Verdict<unknown>
+  validate(claim: Claim, known: KeptEnvelope | undefined, from: string): Verdict<unknown>
   /** Runs if this peer could not take gossip, because its certificate is unknown or a queue is full. */
   onMissed(about: string, from: string): void
 }
@@ -52,7 +38,7 @@ export class AnnouncementTopic {
   /** The peers whose gossip this peer has missed, and therefore not relayed. */
   readonly #missed = new Map<string, true>()
   /** The envelopes that only a sync has brought so far. */
-  readonly #unrelayed = new WeakSet<Uint8Array>()
+  readonly #unrelayed = new WeakSet<KeptEnvelope>()
 
   constructor(init: AnnouncementTopicInit) {
     this.#init = init
@@ -73,12 +59,13 @@ export class AnnouncementTopic {
   }
 
   /** Gossips an announcement from a sync, if it is a new failure report or if no gossiped copy may follow. Never rejects. */
-  async maybeRelay(claim: Claim, before: Known | undefined, from: string): Promise<void> {
+  async maybeRelay(claim: Claim, before: HeardAnnouncement | undefined, from: string): Promise<void> {
     const priority = choosePriority(claim, before)
     // A newcomer does not gossip the old reports of all members.
     const isNewReport = priority === 'report' && before !== undefined
     if (!this.#missed.delete(claim.signer) && claim.signer !== from && !isNewReport) {
-      this.#unrelayed.add(claim.bytes)
+      const kept = this.#findEnvelope(claim.signer)
+      if (kept !== undefined) this.#unrelayed.add(kept)
       return
     }
     await this.#topic.publish(shortenEnvelope(claim.bytes, before?.envelope), priority).catch((thrown: unknown) => {
@@ -94,7 +81,7 @@ export class AnnouncementTopic {
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
     const claim = parsed.value
     if (!this.#init.mayGossip(claim.signer, from)) return undefined
-    if (!canComplete(claim, this.#envelopeOf(claim.signer))) {
+    if (!canComplete(claim, this.#findEnvelope(claim.signer))) {
       this.#noteMissed(claim, from)
       return undefined
     }
@@ -106,22 +93,22 @@ export class AnnouncementTopic {
   }
 
   #validate(claim: Claim, from: string): Verdict<unknown> {
-    const envelope = completeClaim(claim, this.#envelopeOf(claim.signer))
-    if (envelope === undefined) {
+    const known = this.#findEnvelope(claim.signer)
+    if (!canComplete(claim, known)) {
       this.#noteMissed(claim, from)
       return ignore('UnknownCertificate', 'its certificate has just changed')
     }
     // A sync that overtakes the gossip must not end its spread.
-    const known = this.#init.find(claim.signer)
-    const isSynced =
-      known !== undefined && this.#unrelayed.has(known.envelope) && Buffer.compare(known.envelope, envelope) === 0
-    if (!isSynced || !this.#init.isLiveMember(claim.signer)) return this.#init.validate(claim, envelope, from)
-    this.#unrelayed.delete(known.envelope)
+    const isSynced = known !== undefined && this.#unrelayed.has(known) && known.equals(claim)
+    if (!isSynced || !this.#init.isLiveMember(claim.signer)) return this.#init.validate(claim, known, from)
+    this.#unrelayed.delete(known)
     return accept(undefined)
   }
 
-  #envelopeOf(peer: string): Uint8Array | undefined {
-    return peer === this.#init.overlay.peerId ? this.#init.own() : this.#init.find(peer)?.envelope
+  #findEnvelope(peer: string): KeptEnvelope | undefined {
+    if (peer !== this.#init.overlay.peerId) return this.#init.find(peer)?.kept
+    const own = this.#init.own()
+    return own && new KeptEnvelope(own)
   }
 
   #noteMissed({ signer }: Claim, from: string): void {
@@ -131,7 +118,7 @@ export class AnnouncementTopic {
 }
 
 /** Old failures stay in a member's announcements for a long time, and must not give all of them priority. */
-function choosePriority({ statement }: Claim, before: Known | undefined): GossipPriority {
+function choosePriority({ statement }: Claim, before: HeardAnnouncement | undefined): GossipPriority {
   const trouble = statement.verdict === 'accept' ? listTrouble(statement.value) : []
   const known = before === undefined || trouble.length === 0 ? [] : listTrouble(before.statement)
   return trouble.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'

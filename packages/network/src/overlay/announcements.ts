@@ -8,7 +8,6 @@ import {
   isNewer,
   isLive,
   placeOf,
-  silentForMs,
   messageOf,
   shortPeer,
   hasJoined,
@@ -24,7 +23,7 @@ import { countsAt, unlessBackdated, Verification, type Announcer } from '../admi
 import type { Store, StoredAnnouncement } from '../store/store.js'
 import { WriteBehind } from '../store/write-behind.js'
 import {
-  hasSameCredentials,
+  KeptEnvelope,
   parseClaim,
   readStoredAnnouncement,
   toSilentSinceMs,
@@ -33,20 +32,10 @@ import {
 } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import { AnnouncementTopic } from './announcement-topic.js'
+import { HeardAnnouncement } from './heard-announcement.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { loadStoredRoster } from './stored-roster.js'
-
-interface HeardAnnouncement {
-  /** The decoded announcement. Its certificate may have been stripped to save memory. */
-  readonly statement: Announcement
-  /** When the announcement arrived, by this peer's clock. */
-  readonly receivedAtMs: number
-  /** How long the peer has been silent, or 0 if it is live. */
-  readonly silentMs: number
-  readonly envelope: Uint8Array
-  readonly admission: Admission
-}
 
 type HeardListener = (statement: Announcement, from: string, admission: Admission) => void
 
@@ -71,7 +60,7 @@ export interface AnnouncementsInit extends Pick<
   readonly judge: (announcer: Announcer) => Admission
   /** The peers in the operator's bootstrap list. */
   readonly namedPeers: ReadonlySet<string>
-  /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
+  /** Runs for each new announcement from a peer, and for each one restored at startup. Gossip may omit an unchanged certificate. */
   onAnnouncement(statement: Announcement): void
   /** Runs if a member sends or relays an announcement that only a newer release can read. */
   onUnreadable?(what: string): void
@@ -87,8 +76,8 @@ const judgedAtOnce = 64
 const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
-interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
-  /** Belongs to the certificate in `envelope`. */
+interface Signed extends Pick<HeardAnnouncement, 'kept' | 'receivedAtMs'> {
+  /** Belongs to the certificate in `kept`. */
   readonly verification: Verification
   readonly paces: Paces
 }
@@ -126,7 +115,7 @@ export class Announcements {
       find: peer => this.heardOf(peer),
       mayGossip: (about, from) => this.#mayGossip(about, from),
       isLiveMember: peer => this.isLive(peer) && this.isPassedOn(peer),
-      validate: (claim, envelope, from) => this.#validate(claim, envelope, from),
+      validate: (claim, known, from) => this.#validate(claim, from, { known }),
       onMissed: (about, from) => this.#onMissedGossip?.(about, from)
     })
     this.#publisher = new AnnouncementPublisher({
@@ -142,9 +131,11 @@ export class Announcements {
 
   /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
   async start(signal?: AbortSignal): Promise<void> {
-    await loadStoredRoster({ ...this.#init, signal }, ({ silentSinceMs = Infinity, verification, ...stored }) => {
+    await loadStoredRoster({ ...this.#init, signal }, stored => {
+      const { peer, statement, admission, envelope, receivedAtMs, verification, silentSinceMs = Infinity } = stored
+      const signed = { kept: new KeptEnvelope(envelope), receivedAtMs, verification, paces: {} }
       const silentMs = Math.max(1, this.#now() - silentSinceMs)
-      if (stored.peer !== this.#init.overlay.peerId) this.#remember({ ...stored, silentMs }, verification)
+      if (peer !== this.#init.overlay.peerId) this.#remember(statement, admission, silentMs, signed)
     })
     this.#publisher.start()
   }
@@ -299,14 +290,18 @@ export class Announcements {
   async submit(envelope: Uint8Array, from: string, claimedSilentMs = 0): Promise<Verdict<Announcement>> {
     const claim = parseClaim(envelope, this.#init.network)
     if (claim.verdict !== 'accept') return claim
-    const verdict = this.#validate(claim.value, envelope, from, claimedSilentMs)
+    const verdict = this.#validate(claim.value, from, { claimedSilentMs })
     await this.#unstored.flush()
     return verdict
   }
 
   /** Like `submit`, but does not wait for the disk. */
-  #validate(claim: Claim, envelope: Uint8Array, from: string, claimedSilentMs = 0): Verdict<Announcement> {
-    const opened = verifyClaim(claim, envelope)
+  #validate(
+    claim: Claim,
+    from: string,
+    { known, claimedSilentMs = 0 }: { known?: KeptEnvelope | undefined; claimedSilentMs?: number }
+  ): Verdict<Announcement> {
+    const opened = verifyClaim(claim, known)
     const isFromNewer = opened.verdict === 'ignore' && opened.code === 'NeedsNewerInstar'
     if (isFromNewer && (this.namedPeers.has(from) || this.isAdmitted(from)))
       this.#init.onUnreadable?.(`an announcement that ${shortPeer(from)} has sent`)
@@ -322,12 +317,18 @@ export class Announcements {
     const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
-    const isSame = signed !== undefined && hasSameCredentials(envelope, signed.envelope)
-    const verification = isSame ? signed.verification : new Verification()
-    const admission = unlessBackdated(this.#init.judge({ ...statement, verification }), before?.admission, nowMs)
+    const same = signed?.kept.hasCredentialsOf(claim) === true ? signed : undefined
+    const kept = new KeptEnvelope(claim.bytes, same?.kept)
+    const verification = same?.verification ?? new Verification()
+    const { peer, epoch, certificate = () => extractCertificate(kept) } = statement
+    const admission = unlessBackdated(
+      this.#init.judge({ peer, epoch, certificate, verification }),
+      before?.admission,
+      nowMs
+    )
     const isConnected = this.#init.overlay.neighbours().has(statement.peer)
     const silentMs = isConnected ? 0 : nowMs - toSilentSinceMs(claimedSilentMs, nowMs)
-    const entry = this.#remember({ statement, receivedAtMs: nowMs, silentMs, envelope, admission }, verification, paces)
+    const entry = this.#remember(statement, admission, silentMs, { kept, receivedAtMs: nowMs, verification, paces })
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     this.#unstored.add(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
@@ -352,7 +353,7 @@ export class Announcements {
     if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
-    const verdict = this.#validate(claim.value, envelope, neighbour, silentMs)
+    const verdict = this.#validate(claim.value, neighbour, { claimedSilentMs: silentMs })
     if (verdict.verdict === 'accept') await this.#topic.maybeRelay(claim.value, known, neighbour)
     return verdict
   }
@@ -396,7 +397,7 @@ export class Announcements {
   #judge(peer: string): Admission {
     const entry = this.#roster.get(peer)
     const signed = this.#signedOf(peer)
-    const certificate = () => signed && readStoredAnnouncement(signed.envelope)?.certificate
+    const certificate = () => signed && extractCertificate(signed.kept)
     const announcer = { peer, epoch: entry?.announcement.epoch ?? 1, certificate, verification: signed?.verification }
     return unlessBackdated(this.#init.judge(announcer), entry?.admission, this.#now())
   }
@@ -412,38 +413,24 @@ export class Announcements {
   }
 
   #withEnvelope(entry: RosterEntry, monoMs = this.#init.monoMs()): HeardAnnouncement | undefined {
-    const { announcement, admission } = entry
-    const signed = this.#signed.get(announcement)
-    if (signed === undefined) return undefined
-    const silentMs = silentForMs(entry, monoMs)
-    return {
-      statement: announcement,
-      admission,
-      silentMs,
-      envelope: signed.envelope,
-      receivedAtMs: signed.receivedAtMs
-    }
+    const signed = this.#signed.get(entry.announcement)
+    return signed && new HeardAnnouncement(entry, signed, monoMs)
   }
 
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
-  #remember(
-    { statement, receivedAtMs, silentMs, envelope, admission }: HeardAnnouncement,
-    verification: Verification,
-    paces: Paces = {}
-  ): RosterEntry | undefined {
-    const nowMs = this.#now()
-    // The certificate is large and already checked. The core does not need it.
-    const { certificate: _, ...announcement } = statement
+  #remember(statement: Announcement, admission: Admission, silentMs: number, signed: Signed): RosterEntry | undefined {
+    const before = this.#roster.get(statement.peer)
     this.#init.engine.input({
       fact: 'announcement',
-      announcement,
-      ageMs: Math.max(0, nowMs - receivedAtMs),
+      announcement: withoutCertificate(statement),
+      ageMs: Math.max(0, this.#now() - signed.receivedAtMs),
       silentMs: silentMs || undefined,
       admission
     })
     const entry = this.#roster.get(statement.peer)
     if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    this.#signed.set(entry.announcement, { envelope, receivedAtMs, verification, paces })
+    if (before !== undefined) this.#signed.delete(before.announcement)
+    this.#signed.set(entry.announcement, signed)
     this.#init.onAnnouncement(statement)
     return entry
   }
@@ -466,4 +453,15 @@ export class Announcements {
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')
     }
   }
+}
+
+function extractCertificate(kept: KeptEnvelope): string | undefined {
+  return readStoredAnnouncement(kept.toBytes())?.certificate
+}
+
+/** The certificate is large and already checked. The core does not need it. */
+function withoutCertificate(statement: Announcement): Announcement {
+  if (statement.certificate === undefined) return statement
+  const { certificate: _, ...rest } = statement
+  return rest
 }

@@ -43,8 +43,8 @@ const batchBytesMax = 64 * 1024
 /** A link remembers at least this many of the ids that its neighbour has, and at most twice as many. */
 const knownIdsMin = 2048
 
-/** Gossipsub passes the same array to the validator and to each link. So notes on a message are kept by that array. */
-const notes = new WeakMap<Uint8Array, MessageNotes>()
+/** Gossipsub passes the same array to the validator and to each link. So the array carries the notes, which is faster than a `WeakMap`. */
+const notes = Symbol('notes')
 
 /** Puts a {@link GossipLink} before each neighbour. Call it before the start. */
 export function useLinks(pubsub: object): void {
@@ -53,6 +53,7 @@ export function useLinks(pubsub: object): void {
     createEncoder: createFrameEncoder,
     createDecoder: () => createFrameDecoder(gossipLimits.rpcBytesMax),
     createLink: (stream, send) => new GossipLink(stream, send),
+    identify: ({ topic, data = new Uint8Array() }) => toMessageId(topic, data),
     convertReceived: frame => ({ ...frame, messages: frame.messages.map(toPlain) })
   })
 }
@@ -68,9 +69,14 @@ export function toMessageId(topic: string, data: Uint8Array): string {
   return (notesOn(data).id ??= compute().slice(0, messageIdBytes))
 }
 
+/** Returns the id as bytes. Gossipsub keeps them for seconds, so they must not lie in Node's shared pool of buffers. */
+export function toMessageIdBytes({ topic, data }: Message): Uint8Array {
+  return new Uint8Array(Buffer.from(toMessageId(topic, data), 'latin1'))
+}
+
 /** Converts an id in an offer or a request to the form of {@link toMessageId}. */
 export function toIdText(id: Uint8Array): string {
-  return Buffer.from(id.buffer, id.byteOffset, id.length).toString('latin1', 0, messageIdBytes)
+  return Buffer.from(id).toString('latin1', 0, messageIdBytes)
 }
 
 /** The outgoing gossip for one neighbour. It ends with its stream. */
@@ -170,10 +176,6 @@ function toPlain(message: GossipFrame['messages'][number]): GossipFrame['message
   return { ...message, data }
 }
 
-function notesOn(data: Uint8Array): MessageNotes {
-  const known = notes.get(data)
-  if (known !== undefined) return known
-  const created: MessageNotes = {}
-  notes.set(data, created)
-  return created
+function notesOn(data: Uint8Array & { [notes]?: MessageNotes }): MessageNotes {
+  return (data[notes] ??= {})
 }

@@ -72,8 +72,10 @@ export class Gossip {
         invariant(data.length <= bytesMax, `a message on ${topic} fits its largest size`)
         // There are no neighbours before startup. Peers that connect later receive the content through sync.
         if (!isStarted()) return 0
-        setPriority(data, priority)
-        return (await pubsub.publish(topic, data)).recipients.length
+        // Links attach their notes to the array, so do not pass on the caller's.
+        const message = data.subarray()
+        setPriority(message, priority)
+        return (await pubsub.publish(topic, message)).recipients.length
       },
       subscribers: () => pubsub.getSubscribers(topic).map(String)
     }

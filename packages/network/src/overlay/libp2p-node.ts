@@ -8,6 +8,7 @@ import {
   gateGossip,
   gateGossipOffers,
   listeningService,
+  skipDeliveryRecords,
   waitAtMost
 } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
@@ -17,7 +18,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
 import { compress, decompress } from './compression.js'
-import { toIdText, toMessageId, useLinks } from './gossip-link.js'
+import { toIdText, toMessageId, toMessageIdBytes, useLinks } from './gossip-link.js'
 import { connectionLimits, gossipLimits } from './limits.js'
 import { withPacedStreams } from './paced-streams.js'
 
@@ -152,7 +153,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
     // ids.
     globalSignaturePolicy: StrictNoSign,
-    msgIdFn: ({ topic, data }) => Buffer.from(toMessageId(topic, data), 'latin1'),
+    msgIdFn: toMessageIdBytes,
     msgIdToStrFn: toIdText,
     ...(!init.links && { dataTransform }),
     allowedTopics: [...init.topics],
@@ -184,6 +185,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
   })
   return components => {
     const pubsub = withFewerOffers(create(withPacedStreams(components, now)))
+    skipDeliveryRecords(pubsub)
     if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
     // The gate lies below the queues, so a revoked neighbour gets no queued message.
     if (init.links) useLinks(pubsub)

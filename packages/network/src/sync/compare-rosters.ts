@@ -110,14 +110,14 @@ export function differencesFor(
   const disputed: Stamp[] = []
   let bytes = 0
   for (const heard of [...reports, ...listed, ...toSample(others, ({ silentMs }) => silentMs === 0)]) {
-    const { statement, envelope, silentMs } = heard
+    const { statement, silentMs } = heard
     const [, epoch = 0, seq = 0, isLive] = known.get(statement.peer) ?? []
     const lead = statement.epoch - epoch || statement.seq - seq
     const isDisputed = epoch > 0 && isLive !== (silentMs === 0) && statement.hasStopped !== true
     // A newer announcement of a live peer settles the dispute by itself.
     if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(stampOf(heard))
-    if (lead <= 0) continue
-    bytes += envelope.length
+    if (lead <= 0 || bytes > pageBytesMax) continue
+    bytes += heard.envelope.length
     if (bytes <= pageBytesMax && lacking.length < knownStampsMax) lacking.push(heard)
   }
   for (const { statement } of lacking.filter(isReport)) sent?.add(statement)

@@ -156,6 +156,7 @@ export function limitWindow(stream: YamuxStream, bytesMax: number): void {
 
 interface Gossipsub {
   readonly seenCache?: { readonly entries?: Map<string, unknown> }
+  readonly score?: { readonly deliveryRecords?: { ensureRecord: () => unknown } }
   getScore?(peer: string): number
   emitGossip?: (peers: unknown) => void
   /** The offers that wait for the next frame to each neighbour. */
@@ -198,6 +199,8 @@ export interface GossipLayer {
   createLink(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
   /** Converts each received frame, before the link and gossipsub see it. */
   convertReceived(frame: GossipFrame): GossipFrame
+  /** Returns the id of a converted message, as gossipsub's `msgIdToStrFn` would. */
+  identify(message: GossipFrame['messages'][number]): string
 }
 
 interface FrameLink {
@@ -228,7 +231,9 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   gossipsub.handleReceivedRpc = (peer, received) => {
     const frame = layer.convertReceived(received)
     findLink(peer.toString())?.noteReceived(frame)
-    return handle(peer, frame)
+    // Most messages are copies. Gossipsub would find that out only after several asynchronous steps.
+    const messages = frame.messages.filter(each => gossipsub.seenCache?.entries?.has(layer.identify(each)) !== true)
+    return handle(peer, { ...frame, messages })
   }
   gossipsub.pipePeerReadStream = (peer, input) => {
     if (input.rawStream.protocol === layer.protocol) input.source = decodeFrames({ ...input }, layer.createDecoder())
@@ -249,6 +254,15 @@ async function* decodeFrames({ source, rawStream }: GossipInput, decode: Wrap<Ui
 export function forgetGossip(pubsub: object, id: string): void {
   const { seenCache }: Gossipsub = pubsub
   seenCache?.entries?.delete(id)
+}
+
+/**
+ * Stops gossipsub from remembering who has sent each copy of a message, which takes 500 bytes for two minutes. Only the first sender of a
+ * message then gains or loses score.
+ */
+export function skipDeliveryRecords(pubsub: object): void {
+  const records = (pubsub as Gossipsub).score?.deliveryRecords
+  if (records !== undefined) records.ensureRecord = () => ({ status: 0, peers: new Set() })
 }
 
 /** Returns the score that gossipsub gives a neighbour. */

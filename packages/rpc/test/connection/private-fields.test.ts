@@ -122,6 +122,19 @@ test('gossipsub checks a second copy of a forgotten message, and reports scores'
   }
 })
 
+test('gossipsub keeps no record of a delivery, and still penalizes an invalid message', async () => {
+  const { pubsub } = await startNode()
+  const { score } = pubsub as unknown as {
+    score: Record<'rejectMessage' | 'markInvalidMessageDelivery', (...words: string[]) => void> & {
+      deliveryRecords: { getRecord(id: string): unknown }
+    }
+  }
+  const penalize = vi.spyOn(score, 'markInvalidMessageDelivery')
+  fields.skipDeliveryRecords(pubsub)
+  score.rejectMessage('sender', 'id', 'topic', 'reject')
+  expect([score.deliveryRecords.getRecord('id'), penalize.mock.calls]).toEqual([undefined, [['sender', 'topic']]])
+})
+
 test('Yamux sends one ping frame at a time', async () => {
   const { connection, open } = await connect()
   await open()

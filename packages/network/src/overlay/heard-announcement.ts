@@ -1,0 +1,27 @@
+import { silentForMs, type Admission, type Announcement, type RosterEntry } from '@instar/core'
+import type { KeptEnvelope } from './announcement-envelope.js'
+
+/** An entry of the roster together with its signed original, at one moment. */
+export class HeardAnnouncement {
+  /** The decoded announcement, without its certificate. */
+  readonly statement: Announcement
+  readonly admission: Admission
+  /** How long the peer has been silent, or 0 if it is live. */
+  readonly silentMs: number
+  /** When the announcement arrived, by this peer's clock. */
+  readonly receivedAtMs: number
+  readonly kept: KeptEnvelope
+
+  constructor(entry: RosterEntry, signed: Pick<HeardAnnouncement, 'kept' | 'receivedAtMs'>, monoMs: number) {
+    this.statement = entry.announcement
+    this.admission = entry.admission
+    this.silentMs = silentForMs(entry, monoMs)
+    this.receivedAtMs = signed.receivedAtMs
+    this.kept = signed.kept
+  }
+
+  /** Each read makes a copy. */
+  get envelope(): Uint8Array {
+    return this.kept.toBytes()
+  }
+}
