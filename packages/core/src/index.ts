@@ -412,7 +412,7 @@ export {
 export { findEarlyPlan } from './lifecycle/serve-first.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { placeOf, toPlaced } from './roster/roll-out-position.js'
-export { firstOf } from './roster/sorted-list.js'
+export { firstOf, prefixLength } from './roster/sorted-list.js'
 export { contractIdAt, contractIdOf, versionsWithContract, type CalledClass } from './version-log/same-contract.js'
 export {
   declaresCalls,

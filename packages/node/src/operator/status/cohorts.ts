@@ -1,5 +1,5 @@
 // Thousands of members announce almost the same. So the views split the roster into cohorts in one cheap pass, and then judge one member
-// of each cohort. No result is kept, so an announcement costs nothing here.
+// of each cohort. An announcement costs nothing here.
 import {
   isAdmitted,
   isLive,
@@ -25,10 +25,30 @@ export interface Cohort {
 /** A peer is compared only with this many of the newest cohorts, so that the time stays linear if all peers differ. */
 const comparedMax = 32
 
+interface Split {
+  /** Weak, because the cohorts would keep replaced announcements alive. */
+  readonly cohorts: WeakRef<readonly Cohort[]>
+  readonly revision: number
+  readonly log: PeerState['log']
+  readonly fromMs: number
+  readonly untilMs: number
+}
+
+/** The views of one refresh share a result, as long as no entry changes and no certificate begins or ends. */
+const lastSplits = new WeakMap<PeerState['roster'], Split>()
+
 /** Puts each known peer into one cohort. Several cohorts can be alike. */
-export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): Cohort[] {
+export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly Cohort[] {
+  const { roster, log } = state
+  const { revision, certificatesChangeAtMs: untilMs } = roster
+  const last = lastSplits.get(roster)
+  const isCurrent =
+    last?.revision === revision && last.log === log && last.fromMs <= now.wallMs && now.wallMs < last.untilMs
+  const kept = isCurrent ? last.cohorts.deref() : undefined
+  if (kept !== undefined) return kept
   const cohorts: Cohort[] = []
   for (const entry of state.roster.values()) addEntry(cohorts, entry, isAdmitted(state, entry, now))
+  lastSplits.set(roster, { cohorts: new WeakRef(cohorts), revision, log, fromMs: now.wallMs, untilMs })
   return cohorts
 }
 

@@ -1,7 +1,7 @@
 import {
   defined,
   extraStepsOf,
-  byPeer,
+  prefixLength,
   announcesCrashLoop,
   occupiesLimit,
   reportsFailure,
@@ -27,7 +27,6 @@ import type { MemberDetails } from './member-details.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 import { announcedVersions, runsShown, shownVersions, takesPart } from './updates-shown.js'
-import { selectFirst } from './select-first.js'
 import { currentReason, phaseForUsers } from './status-words.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
@@ -184,10 +183,25 @@ export function pageOfPeers(
   now: Now,
   { after = '', limit }: PeerQuery
 ): PeerPage {
-  const found = [...state.roster.values()].filter(({ announcement }) => announcement.peer > after)
-  const peers = selectFirst(found, limit, byPeer).map(entry => neighbourStatus(state, entry, now, contacts))
-  const last = peers.at(-1)
-  return { peers, ...defined({ next: last === undefined || found.length <= limit ? undefined : last.peer }) }
+  const ids = listSortedIds(state.roster, now, after === '')
+  const start = prefixLength(ids, peer => peer <= after)
+  const page = ids.slice(start, start + limit)
+  const peers = page
+    .flatMap(peer => state.roster.get(peer) ?? [])
+    .map(entry => neighbourStatus(state, entry, now, contacts))
+  return { peers, ...defined({ next: start + limit < ids.length ? page.at(-1) : undefined }) }
+}
+
+/** The pages of one list share a sort. Otherwise a whole list would take quadratic time. */
+const lastSorts = new WeakMap<PeerState['roster'], { readonly ids: readonly string[]; readonly untilMonoMs: number }>()
+const sortKeptMs = 2000
+
+function listSortedIds(roster: PeerState['roster'], { monoMs }: Now, isFirstPage: boolean): readonly string[] {
+  const last = isFirstPage ? undefined : lastSorts.get(roster)
+  if (last?.ids.length === roster.size && monoMs < last.untilMonoMs) return last.ids
+  const ids = Array.from(roster.values(), ({ announcement }) => announcement.peer).sort()
+  lastSorts.set(roster, { ids, untilMonoMs: monoMs + sortKeptMs })
+  return ids
 }
 
 type Names = Pick<MemberDetails, 'nameOf'>
