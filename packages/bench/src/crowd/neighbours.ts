@@ -205,7 +205,7 @@ export class Neighbours {
     const { modules } = this.#init
     const frames = new modules.Frames(stream, timeoutMs, AbortSignal.timeout(timeoutMs))
     const [hash] = this.#receiveHello(await frames.receive()).digest
-    const differs = hash !== undefined && hash !== this.#computeDigests().whole[0]
+    const differs = hash !== this.#computeDigests().whole[0]
     await frames.send(this.#createHello(neighbour, differs ? this.#computeDigests().buckets : []))
     let sentCount = 0
     for (let request = await frames.receive(); request?.type === 'compare'; request = await frames.receive()) {
@@ -214,7 +214,7 @@ export class Neighbours {
       await frames.send(response)
     }
     this.counts.syncs++
-    if (hash !== undefined && sentCount === 0) this.counts.emptySyncs++
+    if (sentCount === 0) this.counts.emptySyncs++
     frames.close()
   }
 
