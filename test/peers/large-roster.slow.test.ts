@@ -1,4 +1,8 @@
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { get } from 'node:http'
 import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import { instarVersion, parseTicket } from '@instar/core'
 import { sealAnnouncement } from '@instar/network'
@@ -55,11 +59,22 @@ async function createStoppedPeer(fixture: string) {
     while (peer.httpUrl() === undefined) await Promise.race([started, setImmediate()])
     return { peer, started, value: async () => (await fetch(new URL('value', peer.httpUrl()))).json() }
   }
-  return { withStore, listen }
+  /** Reads the secret at once, as a command does. */
+  async function countMembers(): Promise<number> {
+    const [name = '', secret] = readFileSync(join(dataDirectory, 'control.auth'), 'utf8').trim().split(': ')
+    const request = get({
+      socketPath: join(dataDirectory, 'control.sock'),
+      path: '/v1/status',
+      headers: { [name]: secret }
+    })
+    const [response] = await once(request, 'response')
+    return ((await json(response)) as { peerCounts: { known: number } }).peerCounts.known
+  }
+  return { withStore, listen, countMembers }
 }
 
 test('among many members, a peer takes calls before its roster is loaded, and a stop then loses nothing', async () => {
-  const { withStore, listen } = await createStoppedPeer('counter.ts')
+  const { withStore, listen, countMembers } = await createStoppedPeer('counter.ts')
   const known = [{ peer: 'other', addresses: [], lastSeenMs: 1 }]
   await withStore(store => store.writeKnownPeers(known))
   const early = await listen()
@@ -70,7 +85,8 @@ test('among many members, a peer takes calls before its roster is loaded, and a 
   const joined: string[] = []
   peer.addEventListener('member:join', ({ detail }) => void joined.push(detail.id))
   expect([peer.members(), peer.addresses()]).toEqual([[], []])
-  expect(await value()).toBe(0)
+  // A command waits for the whole roster.
+  expect(await Promise.all([value(), countMembers()])).toEqual([0, membersCount])
   await started
   expect(peer.members()).toHaveLength(membersCount + 1)
   await peer.stop()

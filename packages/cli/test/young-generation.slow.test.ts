@@ -9,7 +9,7 @@ function sizeAt(nowMs: number, isInstalling = false): number {
     import { getHeapSpaceStatistics } from 'node:v8'
     import { limitYoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
-    limitYoungGeneration(() => ${isInstalling}, () => {})
+    limitYoungGeneration({ isInstalling: () => ${isInstalling}, isMostlyGossiping: () => false }, () => {})
     const sizes = []
     const kept = []
     for (let round = 0; round < 2000; round++) {
@@ -66,7 +66,9 @@ function oldGrowthAfterBurst(prepare: string): number {
 test('short-lived objects stay out of the old generation after a burst in which they all survived', () => {
   // Without the limit, V8 moves them there in most runs, but not in all.
   expect([1, 2, 3, 4, 5].some(() => oldGrowthAfterBurst('') > 20)).toBe(true)
-  expect(oldGrowthAfterBurst('limitYoungGeneration(() => false, () => {})')).toBeLessThan(10)
+  expect(
+    oldGrowthAfterBurst('limitYoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, () => {})')
+  ).toBeLessThan(10)
 }, 60_000)
 
 /** Returns the limit on the heap's growth, in percent, in a process whose clock reads `nowMs` after each garbage collection. */
@@ -75,7 +77,7 @@ function heapGrowthAt(nowMs: number): number {
     import { limitYoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
     const percents = []
-    limitYoungGeneration(() => false, ({ usual }) => percents.push(usual))
+    limitYoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, ({ usual }) => percents.push(usual))
     while (percents.length < 60) {
       globalThis.last = Array.from({ length: 100 }, () => new Array(100).fill(0))
       await new Promise(setImmediate)

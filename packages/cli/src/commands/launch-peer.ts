@@ -114,7 +114,7 @@ async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<voi
   await peer.start()
   // Do not wait, because the peer's first events would be missed.
   void maybeReportReady(output)
-  setTimeout(limitYoungGeneration, codeCachedAfterMs, () => peer.isInstalling(), setHeapGrowth).unref()
+  setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   const client = createControlClient(await readControlAccess(dataDirectory))
   await introduce(peer, client, dataDirectory, output)
   // The journal gets these warnings from the log.

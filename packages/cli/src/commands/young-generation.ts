@@ -7,13 +7,16 @@
 
 import { PerformanceObserver } from 'node:perf_hooks'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
+import type { Peer } from '@instar/node'
 
 /** A process is busy while it has this many garbage collections within this time. */
 const busy = { collections: 50, withinMs: 5000 }
-/** A release alone would reach that number, and gains nothing from more memory. So only the collections of this time count meanwhile. */
-const installWithinMs = 500
+/** A release or a large roster alone would reach that number, and gains little from more memory. So only the collections of this time count meanwhile. */
+const backgroundWithinMs = 500
 /** V8 may let the heap reach four times its live size. Dead objects hold native memory too, which `malloc` does not return later. */
 const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
+/** In a smaller young generation, each batch of gossip would survive two collections, and fill the old generation. */
+const gossipYoungBytes = 12 * 2 ** 20
 
 /**
  * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
@@ -22,7 +25,7 @@ const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
  * Call it after the start: V8 refuses cached code that was compiled with other flags.
  */
 export function limitYoungGeneration(
-  isInstalling: () => boolean,
+  peer: Pick<Peer, 'isInstalling' | 'isMostlyGossiping'>,
   setHeapGrowth: (to: { usual: number }) => void
 ): void {
   let timesMs: number[] = []
@@ -32,13 +35,16 @@ export function limitYoungGeneration(
   setFlagsFromString('--no-allocation-site-pretenuring')
   new PerformanceObserver(list => {
     timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
-    if (isInstalling()) timesMs = timesMs.filter(each => performance.now() - each < installWithinMs)
+    const isGossiping = peer.isMostlyGossiping()
+    if (isGossiping || peer.isInstalling())
+      timesMs = timesMs.filter(each => performance.now() - each < backgroundWithinMs)
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
     // In a large young generation, collections are rare even under full load.
     const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
     setHeapGrowth({ usual: isBusy || youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent })
-    if (isBusy === mayGrow) return
-    mayGrow = isBusy
+    const needsRoom = isBusy || (isGossiping && youngBytes < gossipYoungBytes)
+    if (needsRoom === mayGrow) return
+    mayGrow = needsRoom
     apply()
   }).observe({ type: 'gc' })
 }

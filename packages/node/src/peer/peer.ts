@@ -29,6 +29,7 @@ import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 const releaseMs = 10_000
 /** Systemd kills the peer after ten minutes, and the program needs time to save its data too. */
 const firstStartWaitMsMax = 300_000
+const fewCallsPerSecond = 100
 
 /**
  * Opens a data directory and creates a peer with it. The peer starts to work only when `start` is called.
@@ -180,6 +181,12 @@ export class Peer extends PeerEventTarget {
     return exchange.progress().size > 0 || [...engine.state.versions.values()].some(({ phase }) => isSwitching(phase))
   }
 
+  /** Whether the peer knows many members, and gets few calls. Most of its work then concerns the roster. */
+  isMostlyGossiping(): boolean {
+    const { roster, callsPerSecond } = this.#parts.engine.state
+    return roster.size > loadedFirstMax && callsPerSecond < fewCallsPerSecond
+  }
+
   /** Returns a warning for each removed setting, missing sandbox and public listener, also if the setting comes from an earlier start. */
   warnings(): string[] {
     const { config, serviceConfig, whyNoSandbox, signer } = this.#parts
@@ -255,7 +262,7 @@ export class Peer extends PeerEventTarget {
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
     await this.#maybeStartListeners()
     for (const warning of this.warnings()) log.warn(warning)
-    await parts.server.start()
+    if (parts.server.path === undefined) await parts.server.start()
     await parts.metricsServer?.start()
     await parts.notifier?.start()
     this.#assertNotStopped()
@@ -273,6 +280,8 @@ export class Peer extends PeerEventTarget {
       return this.#startCore({ isLoadingRoster: false })
     }
     await this.#startCore({ isLoadingRoster: true })
+    // Without the socket, a command would report that no peer is running.
+    await parts.server.start(this.#starting)
     if (await maybeStartService(parts)) {
       await this.#maybeStartListeners()
       await awaitHeadStart(parts)

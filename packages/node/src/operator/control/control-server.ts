@@ -32,6 +32,7 @@ export class ControlServer {
   readonly #connections = new Set<Socket>()
   readonly #authorization = createAuthorization()
   #path: string | undefined
+  #ready: Promise<void> | undefined
 
   constructor(init: ControlServerInit) {
     this.#init = init
@@ -41,14 +42,20 @@ export class ControlServer {
       socket.once('close', () => this.#connections.delete(socket))
     })
     guardRequests(this.#app, this.#authorization)
+    this.#app.addHook('onRequest', async () => this.#ready)
   }
 
   get path(): string | undefined {
     return this.#path
   }
 
-  /** Resolves when the server answers requests. @throws InstarError `SocketInUse`, `DiskFull` */
-  async start(): Promise<void> {
+  /**
+   * Resolves when the server accepts requests. They wait for `ready`, and fail with its error.
+   *
+   * @throws InstarError `SocketInUse`, `DiskFull`
+   */
+  async start(ready?: Promise<void>): Promise<void> {
+    this.#ready = ready
     this.#path = await prepareControlSocket(this.#init.dataDirectory)
     await writeAuthorization(this.#init.dataDirectory, this.#authorization)
     await this.#app.ready()
