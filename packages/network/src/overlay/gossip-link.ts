@@ -1,6 +1,6 @@
 // A link lies between gossipsub and the stream to one neighbour. Gossipsub still sees single messages, with their ids, offers and scores.
 //
-// - A quiet link sends each message at once. A busy link sends a batch four times a second, with failure reports first.
+// - A quiet link sends each message at once. A busy link sends a batch at least four times a second, with failure reports first.
 // - The link leaves out messages and offers that the neighbour has itself sent or offered.
 // - If the neighbour reads slowly, the backlog waits here and not in the stream. So a halt or a failure report can pass it.
 // - Frames to a neighbour with `linkProtocol` are compressed as one stream. Instar 0.4.0 gets each message compressed by itself.
@@ -38,7 +38,7 @@ const messageIdBytes = 12
 const batchEveryMs = 250
 /** A small network never sends more frames than this in a row, so it waits for no batch. */
 const framesAtOnce = 16
-/** The receiver parses a frame without a break. */
+/** The receiver parses all that has arrived without a break. So a full batch does not wait for more. */
 const batchBytesMax = 64 * 1024
 /** A link remembers at least this many of the ids that its neighbour has, and at most twice as many. */
 const knownIdsMin = 2048
@@ -106,6 +106,7 @@ export class GossipLink {
     const isEmpty = subscriptions.length + immediate.length === 0 && needed === undefined
     const isSent = isEmpty || this.#send({ subscriptions, messages: immediate, ...(needed && { control: needed }) })
     if (this.#timer === undefined) this.#maybeSendBatches()
+    else if (this.#queuedBytes >= batchBytesMax && !this.#stream.writableNeedsDrain) this.#sendBatch()
     return isSent
   }
 

@@ -16,8 +16,8 @@ interface OfPeer {
   readonly waiting: Waiting[]
 }
 
-/** The event loop serves calls after this many validations, which take about five milliseconds. */
-const begunPerTickMax = 16
+/** The event loop serves calls after this many validations, which take a few milliseconds. */
+const begunPerTickMax = 8
 
 /**
  * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours take turns, so a flood delays only the

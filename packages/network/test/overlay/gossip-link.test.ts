@@ -43,6 +43,12 @@ test('a quiet link sends at once, and a busy link sends batches in order', () =>
   expect([frames.length, sent()]).toEqual([17, texts])
 })
 
+test('a full batch does not wait', () => {
+  const { send, sent } = createLink()
+  for (let i = 0; i < 100; i++) send(`${i}`.padEnd(1024))
+  expect(sent()).toHaveLength(16 + 64)
+})
+
 test('a halt and a failure report pass the backlog of a slow neighbour, and a full queue drops neither', () => {
   const { stream, send, sent } = createLink()
   stream.writableNeedsDrain = true
