@@ -4,12 +4,12 @@ import { expect, test } from 'vitest'
 const module = new URL('../dist/commands/young-generation.js', import.meta.url).href
 
 /** Returns the final size of the young generation, in MiB, in a process whose clock reads `nowMs` after each garbage collection. */
-function sizeAt(nowMs: number, isInstalling = false): number {
+function sizeAt(nowMs: number, isInstalling = false, isGossiping = false): number {
   const script = `
     import { getHeapSpaceStatistics } from 'node:v8'
     import { limitYoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
-    limitYoungGeneration({ isInstalling: () => ${isInstalling}, isMostlyGossiping: () => false }, () => {})
+    limitYoungGeneration({ isInstalling: () => ${isInstalling}, isMostlyGossiping: () => ${isGossiping} }, () => {})
     const sizes = []
     const kept = []
     for (let round = 0; round < 2000; round++) {
@@ -36,6 +36,11 @@ test('the young generation grows only while garbage collections are frequent', (
 
 test('it also grows during an installation, if the collections are very frequent', () => {
   expect(sizeAt(0, true)).toBeGreaterThan(8)
+}, 60_000)
+
+test('it grows a little for the gossip of a large network', () => {
+  const size = sizeAt(Infinity, false, true)
+  expect([size > 8, size <= 32]).toEqual([true, true])
 }, 60_000)
 
 /** Returns by how many MiB short-lived objects grow the old generation, after earlier objects from the same line have all survived. */

@@ -111,10 +111,11 @@ function usesJournal(io: Io): boolean {
 
 async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
+  // The start includes the load of the roster, which can take long.
+  setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
   // Do not wait, because the peer's first events would be missed.
   void maybeReportReady(output)
-  setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   const client = createControlClient(await readControlAccess(dataDirectory))
   await introduce(peer, client, dataDirectory, output)
   // The journal gets these warnings from the log.

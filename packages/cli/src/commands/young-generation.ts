@@ -16,13 +16,13 @@ const backgroundWithinMs = 500
 /** V8 may let the heap reach four times its live size. Dead objects hold native memory too, which `malloc` does not return later. */
 const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
 /** In a smaller young generation, each batch of gossip would survive two collections, and fill the old generation. */
-const gossipYoungBytes = 12 * 2 ** 20
+const gossipLoad = { youngBytes: 12 * 2 ** 20, heapGrowthPercent: 30 }
 
 /**
  * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
  * Limits the garbage in the old generation while the load is light.
  *
- * Call it after the start: V8 refuses cached code that was compiled with other flags.
+ * Call it after the code is cached: V8 refuses cached code that was compiled with other flags.
  */
 export function limitYoungGeneration(
   peer: Pick<Peer, 'isInstalling' | 'isMostlyGossiping'>,
@@ -41,8 +41,9 @@ export function limitYoungGeneration(
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
     // In a large young generation, collections are rare even under full load.
     const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
-    setHeapGrowth({ usual: isBusy || youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent })
-    const needsRoom = isBusy || (isGossiping && youngBytes < gossipYoungBytes)
+    const usual = youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent
+    setHeapGrowth({ usual: isBusy ? 0 : isGossiping ? gossipLoad.heapGrowthPercent : usual })
+    const needsRoom = isBusy || (isGossiping && youngBytes < gossipLoad.youngBytes)
     if (needsRoom === mayGrow) return
     mayGrow = needsRoom
     apply()
