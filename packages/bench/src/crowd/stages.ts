@@ -35,6 +35,7 @@ export const stages: readonly Stage[] = [
       sent: 'MB',
       memory: 'MB',
       'plan cpu': 's',
+      'first dashboard cpu': 's',
       'dashboard cpu': 's',
       'dashboard size': 'MB',
       'announcements per member': 'announcements',
@@ -129,28 +130,30 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
   }
   const first = await network.measure('release-1', () => playUntil(0.1))
   let bodies: string[] = []
-  const dashboard = await network.measure('dashboard', async () => {
-    bodies = await Promise.all(dashboardRequests.map(path => peer.get(path)))
-  })
-  const second = await network.measure('release-2', () => playUntil(Infinity))
-  const trial = await network.measure('release-3', () =>
+  const refresh = async () => (bodies = await Promise.all(dashboardRequests.map(path => peer.get(path))))
+  const firstLoad = await network.measure('dashboard-1', refresh)
+  const second = await network.measure('release-2', () => playUntil(0.2))
+  const dashboard = await network.measure('dashboard-2', refresh)
+  const third = await network.measure('release-3', () => playUntil(Infinity))
+  const trial = await network.measure('release-4', () =>
     network.poll(() => neighbours.real.floor === to.version, 3 * minuteMs)
   )
   const isComplete = async () => (JSON.parse(await peer.get('roll-out')) as { outcome: string }).outcome === 'complete'
-  const sum = (key: keyof typeof trial): number => publishing[key] + first[key] + second[key] + trial[key]
+  const sum = (key: keyof typeof trial): number => publishing[key] + first[key] + second[key] + third[key] + trial[key]
   return {
     cpu: sum('cpu'),
     received: sum('received'),
     sent: sum('sent'),
-    memory: second.memory,
+    memory: third.memory,
     'plan cpu': planMs / 1000,
+    'first dashboard cpu': firstLoad.cpu,
     'dashboard cpu': dashboard.cpu,
     'dashboard size': Buffer.byteLength(bodies.join('')) / 1e6,
     'announcements per member': (neighbours.counts.sent - before.sent) / crowd.members.length,
     'announcements of the peer': neighbours.real.seq - before.seq,
     'wave of the peer': rollOut.realWave + 1,
     'played time': rollOut.elapsedMs / 1000,
-    'replay time': first.time + second.time,
+    'replay time': first.time + second.time + third.time,
     'early upgrades': Number(isEarly),
     'unfinished roll-outs': Number(!(await network.poll(isComplete, minuteMs / 4, 3000)))
   }
