@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { get } from 'node:http'
+import { get, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
@@ -67,7 +67,7 @@ async function createStoppedPeer(fixture: string) {
       path: '/v1/status',
       headers: { [name]: secret }
     })
-    const [response] = await once(request, 'response')
+    const [response] = (await once(request, 'response')) as [IncomingMessage]
     return ((await json(response)) as { peerCounts: { known: number } }).peerCounts.known
   }
   return { withStore, listen, countMembers }

@@ -27,7 +27,7 @@ interface Neighbour {
 
 const neighbourCount = 8
 const senderCount = 3
-const messageBytesMax = 32 * 1024
+const plainBytesMax = 32 * 1024
 const rollCallProtocol = '/instar/roll-call/1'
 const rollCallMs = 20_000
 const redialEveryMs = 2000
@@ -80,7 +80,7 @@ export class Neighbours {
     await dial()
     this.#timers = [
       setInterval(() => void dial(), redialEveryMs),
-      setInterval(() => void this.sync().catch(() => undefined), syncEveryMs)
+      setInterval(() => void this.exchangeHellos().catch(() => undefined), syncEveryMs)
     ]
   }
 
@@ -108,7 +108,7 @@ export class Neighbours {
   }
 
   /** Begins a sync, and returns the peer's hello. */
-  async sync(): Promise<Hello> {
+  async exchangeHellos(): Promise<Hello> {
     const { modules } = this.#init
     const neighbour = this.#neighbours.findLast(({ connection }) => connection?.status === 'open')
     if (neighbour?.connection === undefined) throw new Error('the peer has closed all connections')
@@ -131,7 +131,7 @@ export class Neighbours {
     const { pubsub } = node.services
     pubsub.handleIHave = () => []
     pubsub.handleReceivedMessage = (_, { data }) => {
-      if (neighbour.index === senderCount) this.#receiveGossip(modules.decompress(data, messageBytesMax))
+      if (neighbour.index === senderCount) this.#receiveGossip(modules.decompress(data, plainBytesMax))
       return Promise.resolve()
     }
     await node.handle(modules.syncProtocol, stream => this.#serveSync(neighbour, stream))

@@ -117,7 +117,7 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
   const from = neighbours.real.running
   const publishing = await network.measure('plan', () => publishPatch(network, ...(quick ? ['--stable', '1s'] : [])))
   const planMs = endedChildrenMs() - before.commandsMs
-  const to = await neighbours.sync()
+  const to = await neighbours.exchangeHellos()
   const rollOut = new PlayedRollOut({ crowd, recording, from, to, realPeer: neighbours.real.peer })
   let isEarly = false
   async function playUntil(committedShare: number): Promise<void> {
@@ -212,7 +212,14 @@ async function prepareBurst(network: PlayedNetwork, recording: StageOptions['rec
   const { running: from, peer: realPeer } = neighbours.real
   if (neighbours.real.floor < neighbours.real.newest) throw new Error('the peer has not committed the last release')
   await publishPatch(network)
-  const rollOut = new PlayedRollOut({ crowd, recording, from, to: await neighbours.sync(), realPeer, isHeld: true })
+  const rollOut = new PlayedRollOut({
+    crowd,
+    recording,
+    from,
+    to: await neighbours.exchangeHellos(),
+    realPeer,
+    isHeld: true
+  })
   if (rollOut.realWave === 0) throw new Error('the real peer has drawn the first place, so run the suite again')
   rollOut.failFirstMember(minuteMs)
   const burst: Published[] = []
