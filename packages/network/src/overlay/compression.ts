@@ -66,7 +66,7 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
 /** The window of DEFLATE. */
 const historyBytes = 32 * 1024
 /** The sender pads a frame with zeros until it meets these limits. They have the same purpose as those of a single message. */
-const frameLimits = { growthMax: 8, bytesMin: 24 }
+export const frameLimits = { growthMax: 8, bytesMin: 24 }
 
 /** Returns a function that compresses the frames of one stream, in order. */
 export function createFrameEncoder(): (plain: Uint8Array) => Uint8Array {

@@ -54,7 +54,7 @@ export function useLinks(pubsub: object): void {
     createDecoder: () => createFrameDecoder(gossipLimits.rpcBytesMax),
     createLink: (stream, send) => new GossipLink(stream, send),
     identify: ({ topic, data = new Uint8Array() }) => toMessageId(topic, data),
-    convertReceived: frame => ({ ...frame, messages: frame.messages.map(toPlain) })
+    convertReceived: toPlain
   })
 }
 

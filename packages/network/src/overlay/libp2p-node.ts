@@ -30,6 +30,8 @@ export interface NodeInit {
   readonly isOwnRelay?: (relay: string) => boolean
   /** Selects the neighbours that get gossip. Default: all. */
   readonly getsGossip?: (peer: string) => boolean
+  /** Selects the neighbours whose gossip is read at the full rate. Default: all. */
+  readonly isAdmitted?: ((peer: string) => boolean) | undefined
   /** Whether gossip is batched for each neighbour; see {@link useLinks}. Without it, the node gossips as Instar 0.4.0 does. */
   readonly links?: boolean
   readonly topics: readonly string[]
@@ -184,7 +186,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     }
   })
   return components => {
-    const pubsub = withFewerOffers(create(withPacedStreams(components, now)))
+    const pubsub = withFewerOffers(create(withPacedStreams(components, now, init.isAdmitted)))
     skipDeliveryRecords(pubsub)
     if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
     // The gate lies below the queues, so a revoked neighbour gets no queued message.

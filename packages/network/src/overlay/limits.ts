@@ -113,7 +113,7 @@ export const banLimits = limits({
 export const gossipLimits = limits({
   /**
    * The rate limit for reading gossip from one neighbour: average bytes per second, and burst size. Excess gossip is delayed, not dropped.
-   * The rate allows about 1,400 announcements per second.
+   * The rate allows about 1,400 announcements per second. A stranger's compressed frames count eightfold.
    */
   bytesPerSecond: mebibyte / 4,
   bytesAtOnce: 4 * mebibyte,

@@ -72,6 +72,7 @@ export async function createOverlayParts(
     identity: init.identity,
     listen: init.listen,
     ...own,
+    isAdmitted: init.isAdmitted,
     links: true,
     topics: [headTopicName(init.network), announcementTopicName(init.network)],
     sameMachine,

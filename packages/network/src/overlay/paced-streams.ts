@@ -2,6 +2,8 @@ import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { TokenBuckets } from '@instar/core'
 import { limitWindow, wrapHandlers } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
+import { frameLimits } from './compression.js'
+import { linkProtocol } from './gossip-link.js'
 import { gossipLimits } from './limits.js'
 
 /** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitWindow` fails to shrink that window. */
@@ -13,14 +15,25 @@ const readBufferBytes = 5 * 1024 * 1024
  *
  * Above the limit, the stream is paused. The sender then has to wait, and nothing is lost. Dropping messages would be unsafe: gossipsub
  * would remember the id of a dropped message, and ignore later copies from correct peers.
+ *
+ * A stranger's compressed frames count with the largest size that they can have after decompression.
  */
-export function withPacedStreams(components: GossipSubComponents, now: () => number): GossipSubComponents {
+export function withPacedStreams(
+  components: GossipSubComponents,
+  now: () => number,
+  isAdmitted: (peer: string) => boolean = () => true
+): GossipSubComponents {
   const { bytesPerSecond, bytesAtOnce } = gossipLimits
   const read = new TokenBuckets({ perSecond: bytesPerSecond, atOnce: bytesAtOnce, now })
-  return wrapHandlers(components, handler => pacedBy(handler, (peer, bytes) => read.spend(peer, bytes)))
+  const spend: Spend = (peer, { protocol }, bytes) =>
+    read.spend(peer, protocol === linkProtocol && !isAdmitted(peer) ? bytes * frameLimits.growthMax : bytes)
+  return wrapHandlers(components, handler => pacedBy(handler, spend))
 }
 
-function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: number) => number): StreamHandler {
+/** Counts received bytes, and returns for how many milliseconds the stream must pause. */
+type Spend = (peer: string, stream: Stream, bytes: number) => number
+
+function pacedBy(handler: StreamHandler, spend: Spend): StreamHandler {
   return async (stream: Stream, connection: Connection) => {
     const peer = connection.remotePeer.toString()
     limitWindow(stream, gossipLimits.windowBytesMax)
@@ -28,7 +41,7 @@ function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: numb
     // Add our listener only after gossipsub has added its own, because buffered data goes to the first listener.
     setImmediate(() => {
       stream.addEventListener('message', ({ data }) => {
-        const waitMs = waitMsAfter(peer, data.byteLength)
+        const waitMs = spend(peer, stream, data.byteLength)
         if (waitMs > 0 && stream.readStatus === 'readable') pauseFor(stream, waitMs)
       })
     })

@@ -1,5 +1,6 @@
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { linkProtocol } from '../../src/overlay/gossip-link.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { withPacedStreams } from '../../src/overlay/paced-streams.js'
 
@@ -8,6 +9,7 @@ afterEach(() => void vi.useRealTimers())
 
 class FakeStream extends EventTarget {
   readStatus: 'readable' | 'paused' = 'readable'
+  protocol = linkProtocol
   maxReadBufferLength = 1
   pause(): void {
     this.readStatus = 'paused'
@@ -20,10 +22,14 @@ class FakeStream extends EventTarget {
   }
 }
 
-async function opened(count: number): Promise<FakeStream[]> {
+async function opened(count: number, isAdmitted = true): Promise<FakeStream[]> {
   const handlers: StreamHandler[] = []
   const registrar = { handle: async (_protocol: string, handler: StreamHandler) => void handlers.push(handler) }
-  const paced = withPacedStreams({ registrar } as never, () => Date.now()).registrar
+  const paced = withPacedStreams(
+    { registrar } as never,
+    () => Date.now(),
+    () => isAdmitted
+  ).registrar
   await paced.handle('/gossip/1', () => undefined)
   const connection = { remotePeer: { toString: () => 'flooder' } } as Connection
   const streams = Array.from({ length: count }, () => new FakeStream())
@@ -42,6 +48,12 @@ test('a flood of gossip from one neighbour is read at a limited rate, and nothin
   expect(stream!.readStatus).toBe('paused')
   await vi.advanceTimersByTimeAsync(200)
   expect(stream!.readStatus).toBe('readable')
+})
+
+test('a stranger gains nothing by compressing its frames', async () => {
+  const [stream] = await opened(1, false)
+  stream!.bring(gossipLimits.bytesAtOnce / 8 + 1000)
+  expect(stream!.readStatus).toBe('paused')
 })
 
 test('two streams of one peer share its rate limit', async () => {

@@ -166,6 +166,9 @@ interface Gossipsub {
   pipePeerReadStream?: (peer: PeerId, input: GossipInput) => Promise<void>
   readonly protocols?: string[]
   readonly streamsOutbound?: ReadonlyMap<string, GossipOutput>
+  readonly streamsInbound?: ReadonlyMap<string, GossipInput>
+  readonly allowedTopics?: ReadonlySet<string>
+  acceptFrom?(peer: string): boolean
 }
 
 /** One frame of the gossipsub protocol, which calls it an RPC. */
@@ -197,8 +200,8 @@ export interface GossipLayer {
   createDecoder(): (bytes: Uint8Array) => Uint8Array
   /** Runs once for each outbound stream, whatever its protocol. The result gets the frames for that neighbour, and sees those from it. */
   createLink(stream: GossipOutput['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
-  /** Converts each received frame, before the link and gossipsub see it. */
-  convertReceived(frame: GossipFrame): GossipFrame
+  /** Converts each message that arrives by another protocol, before the link and gossipsub see it. */
+  convertReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number]
   /** Returns the id of a converted message, as gossipsub's `msgIdToStrFn` would. */
   identify(message: GossipFrame['messages'][number]): string
 }
@@ -211,7 +214,7 @@ interface FrameLink {
 /** Puts a layer below gossipsub. Call it before the start. Throws if a private field is missing. */
 export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   const gossipsub: Gossipsub = pubsub
-  const { protocols, streamsOutbound } = gossipsub
+  const { protocols, streamsOutbound, streamsInbound, allowedTopics } = gossipsub
   const send = gossipsub.sendRpc?.bind(pubsub)
   const handle = gossipsub.handleReceivedRpc?.bind(pubsub)
   const read = gossipsub.pipePeerReadStream?.bind(pubsub)
@@ -228,8 +231,12 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
     return link
   }
   gossipsub.sendRpc = (peer, frame) => findLink(peer)?.send(frame) ?? false
-  gossipsub.handleReceivedRpc = (peer, received) => {
-    const frame = layer.convertReceived(received)
+  gossipsub.handleReceivedRpc = async (peer, received) => {
+    // Gossipsub drops these senders and messages without a penalty. So they must cost no decompression and no hash.
+    if (gossipsub.acceptFrom?.(peer.toString()) === false) return
+    const allowed = received.messages.filter(each => !!each.data?.length && allowedTopics?.has(each.topic) !== false)
+    const isPlain = streamsInbound?.get(peer.toString())?.rawStream.protocol === layer.protocol
+    const frame = { ...received, messages: isPlain ? allowed : allowed.map(each => layer.convertReceived(each)) }
     findLink(peer.toString())?.noteReceived(frame)
     // Most messages are copies. Gossipsub would find that out only after several asynchronous steps.
     const messages = frame.messages.filter(each => gossipsub.seenCache?.entries?.has(layer.identify(each)) !== true)
