@@ -7,6 +7,7 @@ import {
   isRevertibleTo,
   isRevertibleToSnapshot,
   isSameJson,
+  isSwitching,
   layoutOf,
   newestOf,
   plural,
@@ -72,7 +73,7 @@ export function revertTargetOf(
   const first = badVersionsOf(log, status, channel).find(each => !each.isResumed)?.version ?? version
   const mainBase = upgradePathOf(log, channel).findLast(each => each < first) ?? 1
   const place = placeAfter(log, { [channel]: mainBase })
-  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel)
+  const members = listMembers(status, channel)
   // One kind of rollback can fail at a peer, and the authors then try the other.
   const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
@@ -96,8 +97,8 @@ export async function draftRevert(
   knowledge: Knowledge
 ): Promise<RevertOutcome> {
   const { log, status } = knowledge
-  const kept = admittedPeersOf(status).filter(
-    each => channelOf(each) === channel && !isRollingBack(each) && isBadCode(log, each.class, each.running, place)
+  const kept = listMembers(status, channel).filter(
+    each => !isRollingBack(each) && isBadCode(log, each.class, each.running, place)
   )
   const [first] = kept
   if (first === undefined) return { outcome: 'done' }
@@ -115,6 +116,16 @@ export async function draftRevert(
     offers.join(' ') ||
     `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, write --reads ${running} instead.`
   return { outcome: 'stays', peer, error, next }
+}
+
+/** Returns the members of a channel. One that has begun an upgrade counts as upgraded, because it may announce its trial much later. */
+function listMembers(status: Knowledge['status'], channel: string): PeerProgress[] {
+  return admittedPeersOf(status)
+    .filter(each => channelOf(each) === channel)
+    .map(member => {
+      const begun = member.versions.find(({ phase }) => isSwitching(phase) && phase !== 'rollingBack')
+      return { ...member, running: Math.max(member.running, begun?.version ?? 0) }
+    })
 }
 
 /** Whether a class has code at `version` that a revert to `mainBase` must replace. An earlier revert has the old code already. */

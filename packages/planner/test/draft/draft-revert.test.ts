@@ -94,6 +94,11 @@ describe('a revert', () => {
     expect(await revert([shopAndMail, patch, patch], { peers: [peer] })).toEqual({ outcome: 'done' })
   })
 
+  it('does not rely on the halt for a peer that fell silent after it began to upgrade', async () => {
+    const peer = { ...onTrial(3, { phase: 'preparing' }), running: 2, reachable: false }
+    expect(await revert([shopAndMail, patch, patch], { peers: [peer] })).toMatchObject({ outcome: 'publish' })
+  })
+
   it('publishes the previous code of the changed class as a patch', async () => {
     const drafted = await draft([shopAndMail, transform, patch])
     expect(listUpgrades(drafted)).toEqual(['3 v2.mjs', '2 v2.mjs'])
