@@ -61,7 +61,7 @@ function addRevoke(member: Command): void {
           'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
         )
       if (options.undo === true && given.length > 0 && given.every(each => pageText.test(each))) {
-        await changeAdmission(trusted => withoutPages(given, trusted), options, io)
+        await changeAdmission(trusted => withoutPages(given, trusted, io), options, io)
         return
       }
       const { admissionOf, latestAdmission } = await import('@instar/signer')
@@ -197,7 +197,11 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
  *
  * @throws InstarError BadInput if a page is not missing
  */
-async function withoutPages(forgetPages: readonly string[], trusted: TrustState): Promise<AdmissionChange> {
+async function withoutPages(
+  forgetPages: readonly string[],
+  trusted: TrustState,
+  output: Output
+): Promise<AdmissionChange> {
   const { latestAdmission, listedAdmission, missingPages } = await import('@instar/signer')
   const other = forgetPages.find(hash => !missingPages(trusted).includes(hash))
   if (other !== undefined)
@@ -206,11 +210,13 @@ async function withoutPages(forgetPages: readonly string[], trusted: TrustState)
       `Nothing was changed, because ${other} is not a missing page: instar network show lists those.`
     )
   const [known, listed] = [latestAdmission(trusted), listedAdmission(trusted)]
-  return {
-    forgetPages,
-    revoke: [...known.revoked].filter(each => !listed.revoked.has(each)),
-    exclude: [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
-  }
+  const revoke = [...known.revoked].filter(each => !listed.revoked.has(each))
+  const exclude = [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
+  if (revoke.length + exclude.length === 0)
+    output.line(
+      'This peer remembers no entry of the missing pages, so this change READMITS all peers that they revoke. A long-standing member may remember those: prefer to run the command there.'
+    )
+  return { forgetPages, revoke, exclude }
 }
 
 /** Builds the admission change for `instar member revoke --support`. @throws InstarError BadInput if a peer is not a support member */

@@ -13,7 +13,7 @@ export function trustGate(state: PeerState, version: number, now: Now): GateStat
   if (now.wallMs >= state.freshUntilMs) {
     const since =
       state.freshUntilMs === 0
-        ? 'no timestamp covers all current documents'
+        ? 'no timestamp covers all current documents, or a page of revocations is missing'
         : `the newest timestamp expired at ${new Date(state.freshUntilMs).toISOString()}`
     return closed('trust', 'R19', `the trust metadata are stale: ${since}; instar status says who has to sign`)
   }
