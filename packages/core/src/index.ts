@@ -365,7 +365,7 @@ export {
   isInStage,
   isIntroducedInWaves,
   isLimitedBy,
-  limitsOf,
+  findRollingLimits,
   passedShare,
   sortIntoWaves,
   toWavePeer,

@@ -38,7 +38,7 @@ export function waitForWave(
     self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind([...filled], waves),
     waitBehind(ahead, waves),
     pauseFor(waves.slice(0, ownIndex).flat().filter(isInconclusive)),
-    ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
+    ...findRollingLimits(order, own).map(limit => waitForLimit(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined
   return waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowed(wait, other, busy))
@@ -109,9 +109,10 @@ function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
 
 type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
 
-function limitsOf(order: WaveOrder, self: WavePeer): readonly Rolling[] {
+function findRollingLimits(order: WaveOrder, self: WavePeer): readonly Rolling[] {
   return order.flatMap(step => {
-    if (step.type === 'firstThen') return limitsOf(isInStage(step.peers, self) ? step.first : step.others, self)
+    if (step.type === 'firstThen')
+      return findRollingLimits(isInStage(step.peers, self) ? step.first : step.others, self)
     return step.type === 'rolling' && isLimitedBy(step, self) ? step : []
   })
 }

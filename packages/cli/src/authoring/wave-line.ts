@@ -1,6 +1,6 @@
 import {
   isLimitedBy,
-  limitsOf,
+  findRollingLimits,
   namePeers,
   passedShare,
   sortIntoWaves,
@@ -10,7 +10,7 @@ import {
 
 /** The peers that have the same limits, in the order of the roll-out. */
 interface Queue {
-  readonly limits: ReturnType<typeof limitsOf>
+  readonly limits: ReturnType<typeof findRollingLimits>
   readonly peers: readonly WavePeer[]
   nextIndex: number
   /** Why the next peer has waited last. */
@@ -37,9 +37,9 @@ export class WaveLine {
     this.#waves = waves.map(({ length }) => ({ length, passedCount: 0 }))
     waves.forEach((wave, index) => wave.forEach(({ peer }) => this.#waveIndexes.set(peer, index)))
     const waiting = waves.flat().filter(each => each.status === 'waiting')
-    const byLimits = Map.groupBy(waiting, each => JSON.stringify(limitsOf(order, each)))
+    const byLimits = Map.groupBy(waiting, each => JSON.stringify(findRollingLimits(order, each)))
     this.#queues = [...byLimits.values()].map(queued => ({
-      limits: limitsOf(order, queued[0] as WavePeer),
+      limits: findRollingLimits(order, queued[0] as WavePeer),
       peers: queued,
       nextIndex: 0
     }))
