@@ -5,6 +5,7 @@
 // method, but not on other messages. So most of a run stays the same when the checker removes a step from it.
 
 import { hash } from 'node:crypto'
+import { access } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { CallError, isRetryable, messageOf } from '@instar/core'
@@ -352,7 +353,8 @@ export class TestNetwork {
       await nextTurn()
       if (writes !== this.#writes) continue
       if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) return
-      await sleep(1)
+      // A node's work, such as a password hash, may wait in Node's thread pool. The file access waits in the same queue.
+      await Promise.allSettled([sleep(1), access(this.#init.directory)])
     }
   }
 }

@@ -25,8 +25,11 @@ interface Surroundings extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
   readonly onTimer: (call: TimerCall, answer: Promise<Uint8Array>) => void
 }
 
-/** How long the network waits in real time for code that awaits something else than its state or another node. */
-const ownWorkMsMax = 2000
+/**
+ * How often the network polls code that awaits something else than its state or another node. That takes about two seconds, and longer on
+ * a busy machine, where a time limit would take slow code for hanging code.
+ */
+const ownWorkPollsMax = 2000
 
 /** A test object that runs its timers on a virtual clock. Its state is in memory, because a disk would decide the order of events. */
 export class TestNode {
@@ -42,7 +45,7 @@ export class TestNode {
   readonly #runningTimers = new Set<string>()
   #nextPoll: Deadline | undefined
   #openCalls = 0
-  #workingSinceMs: number | undefined
+  #ownWorkPolls = 0
 
   constructor(name: string, init: TestNodeInit, around: Surroundings) {
     this.name = name
@@ -79,12 +82,11 @@ export class TestNode {
     })
   }
 
-  /** Whether the node does work that ends without the help of the network or the clock. */
+  /** Whether the node does work that ends without the help of the network or the clock. Each call counts as a poll. */
   isWorking(): boolean {
     const { cleaning, running } = this.object.host.stats()
-    if (running > 0 && this.#openCalls === 0)
-      return performance.now() - (this.#workingSinceMs ??= performance.now()) < ownWorkMsMax
-    this.#workingSinceMs = undefined
+    if (running > 0 && this.#openCalls === 0) return this.#ownWorkPolls++ < ownWorkPollsMax
+    this.#ownWorkPolls = 0
     return cleaning
   }
 
