@@ -274,12 +274,16 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
   ]
 }
 
+/** Compiling makes the schema several times as fast. It takes some milliseconds, so only a process that reads announcements does it. */
+let compiledSchema: typeof announcementSchema | undefined
+
 /** Reads an announcement, and adds the fields that travel `apart` from it. The caller must have verified its signature. Never throws. */
 export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
   // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
   if (json.verdict !== 'accept') return json
-  const parsed = announcementSchema.safeParse(
+  compiledSchema ??= z.compile(announcementSchema)
+  const parsed = compiledSchema.safeParse(
     typeof json.value === 'object' ? { ...(json.value as object), ...apart } : json.value
   )
   if (parsed.success) return accept(parsed.data)

@@ -44,6 +44,8 @@ interface SignedRecord {
   readonly payload: Uint8Array
   readonly lengthAndPayload: Uint8Array
   readonly signature: Uint8Array
+  /** The start of the payload, with one character for each byte. */
+  readonly credentialsHash: string
 }
 
 /** A short or whole envelope that is parsed, but not verified. Its content may choose a queue, but must not influence a decision. */
@@ -72,7 +74,7 @@ export class KeptEnvelope {
     this.#record = toText(bytes.subarray(0, recordEndOf(bytes)))
     this.#credentials = withCredentials
       ? withCredentials.#credentials
-      : { text: toText(credentialsOf(bytes)), hash: toHashText(parseRecord(bytes)) }
+      : { text: toText(credentialsOf(bytes)), hash: parseRecord(bytes)?.credentialsHash ?? '' }
   }
 
   get credentialsLength(): number {
@@ -81,7 +83,7 @@ export class KeptEnvelope {
 
   /** Whether a claim names the credentials of this envelope. */
   hasCredentialsOf({ record }: Pick<Claim, 'record'>): boolean {
-    return toHashText(record) === this.#credentials.hash
+    return record.credentialsHash === this.#credentials.hash
   }
 
   /** Whether a claim is this envelope, in its short or its whole form. */
@@ -238,10 +240,6 @@ function credentialsOf(envelope: Uint8Array): Uint8Array {
   return envelope.subarray(recordEndOf(envelope))
 }
 
-function toHashText(record: SignedRecord | undefined): string {
-  return record === undefined ? '' : toText(record.payload.subarray(0, hashBytes))
-}
-
 function toText({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('latin1')
 }
@@ -266,7 +264,8 @@ function parseRecord(envelope: Uint8Array): SignedRecord | undefined {
     hasAt(envelope, payloadEnd, beforeSignature)
   if (!isCanonical) return undefined
   const key = envelope.subarray(keyAt, keyAt + keyBytes)
-  return { key, payload, lengthAndPayload, signature: envelope.subarray(end - signatureBytes, end) }
+  const signature = envelope.subarray(end - signatureBytes, end)
+  return { key, payload, lengthAndPayload, signature, credentialsHash: toText(payload.subarray(0, hashBytes)) }
 }
 
 function toVarint(value: number): number[] {
@@ -278,9 +277,20 @@ function hasAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean 
   return true
 }
 
+/** The peer id of each recent key. Base 58 is slow, and a lookup with a known string needs no new hash. */
+const peerIds = new Map<string, string>()
+/** Any neighbour can invent keys, so the cache is cleared at this size. */
+const peerIdsMax = 50_000
+
 /** A peer id is the identity multihash of the key's Protobuf message. That hash has the code 0 where the record has a tag. */
 function toPeerId(key: Uint8Array): string {
-  return toString(Buffer.concat([beforeKey, key]).fill(0, 0, 1), 'base58btc')
+  const keyText = toText(key)
+  const known = peerIds.get(keyText)
+  if (known !== undefined) return known
+  const peer = toString(Buffer.concat([beforeKey, key]).fill(0, 0, 1), 'base58btc')
+  if (peerIds.size >= peerIdsMax) peerIds.clear()
+  peerIds.set(keyText, peer)
+  return peer
 }
 
 function isSigned({ key, lengthAndPayload, signature }: SignedRecord): boolean {

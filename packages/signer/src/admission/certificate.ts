@@ -14,7 +14,7 @@ import {
 import type { Invitation } from './invitation.js'
 import {
   findWitnessKey,
-  shareInvitation,
+  readSharedInvitation,
   termsOfSharedInvitation,
   verifySharedInvitation
 } from './shared-invitations.js'
@@ -67,15 +67,11 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
   if (certificate.verdict !== 'accept') return certificate
   const through = field(shape.value, 'invitation')
   if (through === undefined) return accept({ certificate: certificate.value, invitation: undefined })
-  const invitation = readEnvelope(through, 'invitation', network)
+  const invitation = readSharedInvitation(through, network)
   if (invitation.verdict !== 'accept') return invitation
   const confirmation = confirmationSchema.safeParse(field(shape.value, 'confirmation'))
   if (!confirmation.success) return reject('NotACertificate', `its confirmation: ${flawOf(confirmation.error)}`)
-  return accept({
-    certificate: certificate.value,
-    invitation: shareInvitation(invitation.value),
-    confirmation: confirmation.data
-  })
+  return accept({ certificate: certificate.value, invitation: invitation.value, confirmation: confirmation.data })
 }
 
 /** Reads and checks the fields of a certificate. Does not check signatures. */
