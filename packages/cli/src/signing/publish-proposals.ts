@@ -221,9 +221,8 @@ export function handOver(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
-    const live = (await client.wholeStatus()).peers.filter(each => each.admitted && each.reachable)
     // A member that reads only the outline of a version does not know its bundles (§16).
-    if (isStaying && live.length > 0 && live.every(each => !canRun(descriptor.runtime, each.instar))) {
+    if (isStaying && (await areLiveMembersTooOld(client, descriptor.runtime))) {
       noteOnlyCopy(version, 'the live ones need a newer Instar', io)
       return
     }
@@ -252,6 +251,16 @@ export function handOver(
   }
   const attempt = () => withPeer(options, io, operation, 'endless')
   return instar === undefined ? attempt() : acrossRestarts(attempt, io)
+}
+
+/** Whether other members are live, but none of them can run this range of releases. */
+async function areLiveMembersTooOld(client: ControlClient, runtime: string): Promise<boolean> {
+  const listLive = (peers: PeerStatus['peers']) => peers.filter(each => each.admitted && each.reachable)
+  const isTooOld = ({ instar }: { instar: string }): boolean => !canRun(runtime, instar)
+  // The few peers in the status usually decide it. The list of all peers can have megabytes.
+  if (!listLive((await client.status()).peers).every(isTooOld)) return false
+  const live = listLive(await client.peers())
+  return live.length > 0 && live.every(isTooOld)
 }
 
 function noteOnlyCopy(version: number, why: string, io: Io): void {
