@@ -1,9 +1,10 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import type { AnnouncementContent } from '@instar/core'
+import { median } from '../measurement/statistics.js'
 import { endedChildrenMs } from '../processes/usage.js'
 import { Worker } from '../processes/worker.js'
 import { toContent, type Published } from './crowd.js'
-import { withPlayedNetwork, type PlayedNetwork, type PlayedNetworkInit } from './played-network.js'
+import { withPlayedNetwork, type Cost, type PlayedNetwork, type PlayedNetworkInit } from './played-network.js'
 import { PlayedRollOut } from './played-roll-out.js'
 
 export type CallerRequest = { readonly port: number } | 'stop'
@@ -69,6 +70,8 @@ export const stages: readonly Stage[] = [
 ]
 
 const dashboardRequests = ['overview', 'status', 'names', 'roll-out']
+/** The dashboard loads at the first of these shares of commits, and refreshes at the others. A garbage collection can distort a single refresh. */
+const refreshAtShares = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8]
 const burstPerSecond = 1000
 const minuteMs = 60_000
 
@@ -128,32 +131,34 @@ async function measureRelease(network: PlayedNetwork, { recording, quick }: Stag
     }
     await network.drain()
   }
-  const first = await network.measure('release-1', () => playUntil(0.1))
+  const costs = [publishing]
+  const refreshes: number[] = []
   let bodies: string[] = []
   const refresh = async () => (bodies = await Promise.all(dashboardRequests.map(path => peer.get(path))))
-  const firstLoad = await network.measure('dashboard-1', refresh)
-  const second = await network.measure('release-2', () => playUntil(0.2))
-  const dashboard = await network.measure('dashboard-2', refresh)
-  const third = await network.measure('release-3', () => playUntil(Infinity))
-  const trial = await network.measure('release-4', () =>
+  for (const [index, share] of refreshAtShares.entries()) {
+    costs.push(await network.measure(`release-${index + 1}`, () => playUntil(share)))
+    refreshes.push((await network.measure(`dashboard-${index + 1}`, refresh)).cpu)
+  }
+  const rest = await network.measure('release-rest', () => playUntil(Infinity))
+  const trial = await network.measure('release-trial', () =>
     network.poll(() => neighbours.real.floor === to.version, 3 * minuteMs)
   )
   const isComplete = async () => (JSON.parse(await peer.get('roll-out')) as { outcome: string }).outcome === 'complete'
-  const sum = (key: keyof typeof trial): number => publishing[key] + first[key] + second[key] + third[key] + trial[key]
+  const sum = (key: keyof Cost): number => [...costs, rest, trial].reduce((total, each) => total + each[key], 0)
   return {
     cpu: sum('cpu'),
     received: sum('received'),
     sent: sum('sent'),
-    memory: third.memory,
+    memory: rest.memory,
     'plan cpu': planMs / 1000,
-    'first dashboard cpu': firstLoad.cpu,
-    'dashboard cpu': dashboard.cpu,
+    'first dashboard cpu': refreshes[0] ?? NaN,
+    'dashboard cpu': median(refreshes.slice(1)),
     'dashboard size': Buffer.byteLength(bodies.join('')) / 1e6,
     'announcements per member': (neighbours.counts.sent - before.sent) / crowd.members.length,
     'announcements of the peer': neighbours.real.seq - before.seq,
     'wave of the peer': rollOut.realWave + 1,
     'played time': rollOut.elapsedMs / 1000,
-    'replay time': first.time + second.time + third.time,
+    'replay time': sum('time') - publishing.time - trial.time,
     'early upgrades': Number(isEarly),
     'unfinished roll-outs': Number(!(await network.poll(isComplete, minuteMs / 4, 3000)))
   }
