@@ -1,6 +1,8 @@
+import { randomBytes } from 'node:crypto'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
+import { compress } from '../../src/overlay/compression.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
 import { follow, refusalsOf, startAttacker } from '../attackers.js'
@@ -19,20 +21,29 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
   const [attacker, honest] = [await startAttacker(network, victim), await startAttacker(network, relay)]
   for (const node of [attacker, honest]) await follow(node, topic)
   const [own, member] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
-  const announce = (key: typeof own, seq: number, more = {}) =>
-    sealAnnouncement({ ...contentAt(1, more), format: 1, network, peer: key.publicKey.toString(), epoch: 1, seq }, key)
-  const count = gossipLimits.waitingPerPeerMax + 2 * gossipLimits.judgingPerPeerMax
+  // Long announcements fill the queue with one frame. By default, gossipsub also asks its neighbours not to relay long duplicates.
+  const versions = Array.from({ length: 16 }, () => ({
+    version: 2,
+    chainId: '0'.repeat(16),
+    phase: 'known' as const,
+    // A message that compresses too well would travel uncompressed.
+    reason: randomBytes(80).toString('hex').padEnd(300, 'x')
+  }))
+  const content = { ...contentAt(1, { versions }), format: 1 as const, network, epoch: 1 }
+  const announce = (key: typeof own, seq: number) =>
+    sealAnnouncement({ ...content, peer: key.publicKey.toString(), seq }, key)
+  // The announcement has the priority of the flood, because a failure report would have its own queue.
+  const hidden = await announce(member, 1000)
+  const count = Math.ceil(gossipLimits.waitingBytesPerPeerMax / hidden.length) + 2 * gossipLimits.judgingPerPeerMax
   const flood = await Promise.all(Array.from({ length: count }, (_, i) => announce(own, count - i)))
-  // The text makes this message as long as one with a certificate. By default, gossipsub asks its neighbours not to relay long duplicates.
-  const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'failed', reason: 'x'.repeat(300) }]
-  const failure = await announce(member, 1, { versions })
-  const messages = [...flood, failure].map(data => ({ topic, data }))
+  const messages = [...flood, hidden].map(plain => ({ topic, data: compress(plain, gossipLimits.messageBytesMax) }))
   const raw = attacker.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
   raw.sendRpc(victim.id, { subscriptions: [], messages })
   await until(() => victim.statements.has(own.publicKey.toString()), 'the flood has arrived')
   expect(refusalsOf(victim, 'gossip')['Busy']).toBeGreaterThan(0)
   await new Promise(resolve => setTimeout(resolve, 500))
-  await honest.services.pubsub.publish(topic, failure)
+  expect(victim.statements.has(member.publicKey.toString())).toBe(false)
+  await honest.services.pubsub.publish(topic, hidden)
   await until(() => victim.statements.has(member.publicKey.toString()), 'the honest copy is accepted')
 })
 
