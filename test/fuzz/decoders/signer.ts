@@ -163,9 +163,14 @@ function admissionDecoders({
   return [
     {
       name: 'certificate',
-      covers: ['judgeCertificate', 'readCertificate', 'readEnvelope', 'readInvitation', 'parseBoundedCertificate'].map(
-        name => `signer:${name}`
-      ),
+      covers: [
+        'judgeCertificate',
+        'readCertificate',
+        'readEnvelope',
+        'readInvitation',
+        'readSharedInvitation',
+        'parseBoundedCertificate'
+      ].map(name => `signer:${name}`),
       seeds: certificates,
       decode: judged,
       isRead
