@@ -277,7 +277,7 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
 /** Compiling makes the schema several times as fast. It takes some milliseconds, so only a process that reads announcements does it. */
 let compiledSchema: typeof announcementSchema | undefined
 
-/** Reads an announcement, and adds the fields that travel `apart` from it. The caller must have verified its signature. Never throws. */
+/** Reads an announcement, and adds the fields that travel `apart` from it. Verifies no signature, and never throws. */
 export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
   // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })

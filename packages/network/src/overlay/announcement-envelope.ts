@@ -44,7 +44,7 @@ interface SignedRecord {
   readonly payload: Uint8Array
   readonly lengthAndPayload: Uint8Array
   readonly signature: Uint8Array
-  /** The start of the payload, with one character for each byte. */
+  /** The signed hash of the credentials, with one character for each byte. */
   readonly credentialsHash: string
 }
 
@@ -277,7 +277,7 @@ function hasAt(bytes: Uint8Array, at: number, part: ArrayLike<number>): boolean 
   return true
 }
 
-/** The peer id of each recent key. Base 58 is slow, and a lookup with a known string needs no new hash. */
+/** The peer id of each recent key. Encoding a key in base 58 is slow. */
 const peerIds = new Map<string, string>()
 /** Any neighbour can invent keys, so the cache is cleared at this size. */
 const peerIdsMax = 50_000

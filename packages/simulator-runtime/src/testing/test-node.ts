@@ -26,8 +26,8 @@ interface Surroundings extends Pick<HostRuntimeInit, 'outgoing' | 'now'> {
 }
 
 /**
- * How often the network polls code that awaits something else than its state or another node. That takes about two seconds, and longer on
- * a busy machine, where a time limit would take slow code for hanging code.
+ * A call that awaits neither its state nor another node counts as hanging after this many polls, which take about two seconds. A timeout
+ * would fail correct calls on a busy machine.
  */
 const ownWorkPollsMax = 2000
 
