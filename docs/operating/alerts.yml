@@ -16,7 +16,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: The peer {{ $labels.instance }} does not answer.
+          summary: The peer {{ $labels.instance }} does not respond.
           description: Check its machine, and start the peer again.
 
       - alert: InstarPeerCutOff
@@ -37,7 +37,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: The service at {{ $labels.instance }} does not answer, is not ready, or keeps crashing.
+          summary: The service at {{ $labels.instance }} does not respond, is not ready, or keeps crashing.
           description: Run `instar why` there to see its errors.
 
       - alert: InstarExpiryNear
@@ -54,4 +54,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The peer {{ $labels.instance }} has reported a problem for an hour.
-          description: Run `instar status` there to see the problem and its way out.
+          description: Run `instar status` there to see the problem and its remedy.
