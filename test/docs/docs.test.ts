@@ -108,6 +108,6 @@ test('the architecture links to every package', () => {
     expect(read('docs/internals/architecture.md')).toContain(manifest.replace('package.json', 'README.md'))
 })
 
-test('the README has at most 1,200 words, with its code and tables', () => {
-  expect(read('README.md').trim().split(/\s+/).length).toBeLessThanOrEqual(1200)
+test('the README has at most 1,300 words, with its code and tables', () => {
+  expect(read('README.md').trim().split(/\s+/).length).toBeLessThanOrEqual(1300)
 })

@@ -1,12 +1,10 @@
 // These tests type the commands of the guides into a shell, and expect the output that the pages show.
 
-import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { cp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../fixtures/free-port.js'
+import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
-import { commandsOf, Terminal } from '../fixtures/terminal.js'
+import { createFolder, follow } from './walkthroughs.js'
 
 const clone = join(import.meta.dirname, '../..')
 const read = (page: string) => readFile(join(clone, 'docs', page), 'utf8')
@@ -40,25 +38,3 @@ test.for(['patch', 'twin', 'migration'])('the recipe for a %s upgrades the chat 
     .replaceAll('instar release', '$& --probation 1s --stable 1s')
   expect(await follow(start + steps, folder, folder)).toMatchObject({ floor: 2 })
 })
-
-async function createFolder(): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'instar-guide-'))
-  onTestFinished(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }))
-  return folder
-}
-
-/** Runs the commands of a page in `cwd`, with free ports and with `folder` in place of /tmp. Returns the peer's final status. */
-async function follow(page: string, folder: string, cwd: string): Promise<unknown> {
-  const terminal = new Terminal(folder, process.env)
-  onTestFinished(() => terminal.close())
-  const commands = commandsOf(
-    page
-      .replaceAll('/tmp/', `${folder}/`)
-      .replaceAll(':8080', `:${await freePort()}`)
-      .replaceAll(/ --listen \S+/g, '')
-      .replaceAll(/instar (peer start|join -)/g, '$& --listen /ip4/127.0.0.1/tcp/0')
-  )
-  await terminal.run(`cd "${cwd}" && export PATH="${clone}/bin:$PATH"`)
-  for (const { command, lines } of commands) await terminal.run(command, lines)
-  return JSON.parse(await terminal.run('instar status --json'))
-}

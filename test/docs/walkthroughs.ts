@@ -1,0 +1,31 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import { freePort } from '../fixtures/free-port.js'
+import { commandsOf, Terminal } from '../fixtures/terminal.js'
+import { root } from './guides.js'
+
+/** Creates a temporary folder, which is deleted after the test. */
+export async function createFolder(): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-guide-'))
+  onTestFinished(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }))
+  return folder
+}
+
+/** Runs the commands of a page in `cwd`, with free ports and with `folder` in place of /tmp. Returns the peer's final status. */
+export async function follow(page: string, folder: string, cwd: string): Promise<unknown> {
+  const terminal = new Terminal(folder, process.env)
+  onTestFinished(() => terminal.close())
+  const commands = commandsOf(
+    page
+      .replaceAll('/tmp/', `${folder}/`)
+      .replaceAll(/\b8080\b/g, String(await freePort()))
+      .replaceAll(/\b8081\b/g, String(await freePort()))
+      .replaceAll(/ --listen \S+/g, '')
+      .replaceAll(/instar (peer start|join -)/g, '$& --listen /ip4/127.0.0.1/tcp/0')
+  )
+  await terminal.run(`cd "${cwd}" && export PATH="${root}/bin:$PATH"`)
+  for (const { command, lines } of commands) await terminal.run(command, lines)
+  return JSON.parse(await terminal.run('instar status --json'))
+}
