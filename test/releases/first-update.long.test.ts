@@ -20,6 +20,7 @@ test('a peer fetches only those files of its first update that its installation 
   for (const path of unchanged) await cp(join(clone, path), join(archive, path), { recursive: true })
   await mkdir(join(archive, ownNode, '..'), { recursive: true })
   await writeFile(join(archive, ownNode), 'another Node')
+  await writeFile(join(archive, ownNode, '../../package.json'), JSON.stringify({ version: '99.0.0' }))
   await writeFile(join(archive, 'packages/cli/package.json'), JSON.stringify({ version: laterRelease(1) }))
   const bundles = join(publisher.dataDirectory, 'bundles')
   const before = await readdir(bundles)

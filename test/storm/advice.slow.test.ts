@@ -111,7 +111,7 @@ it('notices freed disk space behind a closed gate', async () => {
 
 it('asks for no disk space for a halted version', async () => {
   const { status } = await after(...lacksDisk, { does: 'halt' })
-  for (const at of [0, 1]) expect(status(at).problemRecords?.map(each => each.code)).toEqual(['halted'])
+  for (const at of [0, 1]) expect(status(at).problemRecords.map(each => each.code)).toEqual(['halted'])
 })
 
 it('offers a repair if a machine lacks what the release asks for', async () => {

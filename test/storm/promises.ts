@@ -144,7 +144,7 @@ export class Promises implements Observer {
 
   /** Returns the records of a peer's problems. */
   problems(peer: SimulatedPeer): NonNullable<PeerStatus['problemRecords']> {
-    return this.status(peer).problemRecords ?? []
+    return this.status(peer).problemRecords
   }
 
   /** C: the peer accepts each command that its status offers. This check reads the texts, as an operator does. */

@@ -47,7 +47,7 @@ test(
     })
     const [peer] = await author.start('--class first.ts', 1)
     const list = (version: number) => http(peer, '/list', undefined, version)
-    const findProblem = async () => (await peer.status()).problemRecords?.find(each => each.code === 'simulationFails')
+    const findProblem = async () => (await peer.status()).problemRecords.find(each => each.code === 'simulationFails')
     await author.succeed(`release twin.ts ${quickly}`)
 
     await http(peer, '/add', ['slow'], 2)

@@ -333,6 +333,7 @@ function someStatus(network: string): PeerStatus {
     groups: ['north'],
     labels: { region: 'eu' },
     instar: '0.3.0',
+    node: process.versions.node,
     epoch: 1,
     joined: true,
     addresses: ['/ip4/127.0.0.1/tcp/4001'],
@@ -404,6 +405,7 @@ function someStatus(network: string): PeerStatus {
       }
     ],
     problems: ['The disk is nearly full.'],
+    problemRecords: [{ code: 'disk', text: 'The disk is nearly full.' }],
     needed: [],
     callsPerVersion: { 1: { calls: 3, disallowed: 1, errors: 0 } }
   }

@@ -294,7 +294,7 @@ export {
   obstacleToOrder,
   obstacleToRetirement
 } from './problems/obstacles.js'
-export { fromOldProblem, isRevertHalt, revertMark } from './old-texts.js'
+export { isRevertHalt, revertMark } from './old-texts.js'
 export { announcedProblems, problemsHere } from './problems/problems.js'
 export type { OperatorOrder, Remedy } from './problems/advice.js'
 export { carriedStops, lacksConsent, localStopOf, type StoredStops } from './state/stop.js'

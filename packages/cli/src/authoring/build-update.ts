@@ -76,14 +76,13 @@ export async function buildUpdate(
   return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints }
 }
 
-/** Names a change of Node that programs would get. @param from undefined at a peer of 0.3.0, which does not report its Node */
-export function nodeHints(log: NetworkView['log'], from: string | undefined, to: string): string[] {
+/** Names a change of Node that programs would get. */
+export function nodeHints(log: NetworkView['log'], from: string, to: string): string[] {
   // Members may still run any earlier version.
   const users = log.flatMap(each => each.descriptor.classes).filter(each => JSON.stringify(each).includes('{node}'))
   if (users.length === 0 || from === to) return []
-  const change = from === undefined ? `may change Node to ${to}` : `changes Node from ${from} to ${to}`
   return [
-    `This update ${change}, and ${users.at(-1)?.newClass} uses {node}. Peers take no snapshot for that, and another SQLite can miss rows: try the program on a copy of its data first.`
+    `This update changes Node from ${from} to ${to}, and ${users.at(-1)?.newClass} uses {node}. Peers take no snapshot for that, and another SQLite can miss rows: try the program on a copy of its data first.`
   ]
 }
 
@@ -99,8 +98,7 @@ async function loadArchive(source: string): Promise<Archive> {
       throw new Error('it lacks its own Node or the file bin/instar')
     const versionOf = async (path: string) =>
       (JSON.parse(await readFile(join(folder, path, 'package.json'), 'utf8')) as { version: string }).version
-    // The archives of 0.3.0 do not name their Node.
-    const node = await versionOf(`node_modules/node-${platform}`).catch(() => 'an unknown version')
+    const node = await versionOf(`node_modules/node-${platform}`)
     return { ...files, source, platform, release: await versionOf('packages/cli'), node }
   }).catch((cause: unknown) => {
     const message = `${source} is not an archive of Instar (${toClause(messageOf(cause))}): make one with npm run pack server.`

@@ -39,8 +39,7 @@ import {
   channelsOf,
   sourceVersionsOf,
   getsVersion,
-  upgradePathOf,
-  fromOldProblem
+  upgradePathOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
@@ -290,7 +289,7 @@ function comesFirst(version: number, { versions }: Known): string {
 }
 
 function blockersOfAll(status: PeerStatus, superseded: readonly number[]): readonly string[] {
-  const { trust, joined, limits = [], problemRecords = status.problems.map(fromOldProblem) } = status
+  const { trust, joined, limits = [], problemRecords } = status
   // The problems of a superseded version end with this release.
   const problems = problemRecords.flatMap(({ version = 0, text }) => (superseded.includes(version) ? [] : text))
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)

@@ -53,10 +53,8 @@ export function addLog(program: Command): void {
 
 async function printLog(process: string | undefined, options: LogOptions, io: Io): Promise<void> {
   const since = options.since && timeOf(options.since, io.now())
-  const print = async (lines: number, after?: string): Promise<string | undefined> => {
+  const print = async (lines: number, after?: string): Promise<string> => {
     const found = await withPeer(options, io, client => client.searchLog({ lines, after, since, process }))
-    if (found.next === undefined && (since ?? process ?? options.follow))
-      throw new InstarError('OtherRelease', 'This peer can only print its last lines: update its Instar.')
     for (const line of found.lines) io.result({ line }, () => toPlain(line))
     return found.next
   }

@@ -73,7 +73,7 @@ async function whyStillBlocked(
   for (let leftMs = waitMs; ; leftMs -= lookEveryMs) {
     // The approval holds even if this question fails, for example because an update restarts the peer.
     const status = await withPeer(options, io, client => client.status()).catch(() => undefined)
-    const problem = status?.problemRecords?.find(each => isBlocking(each.code) && (each.version ?? 0) <= version)
+    const problem = status?.problemRecords.find(each => isBlocking(each.code) && (each.version ?? 0) <= version)
     const isWaiting = status?.versions.some(each => each.version === version && each.phase === 'waiting')
     if (problem !== undefined || isWaiting !== true || leftMs <= 0) return problem?.text
     await pause(lookEveryMs)

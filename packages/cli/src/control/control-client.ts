@@ -104,9 +104,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
-    /** A peer of Instar 0.3.0 ignores all but `lines`, and returns no `next`. */
-    searchLog: (query: LogQuery): Promise<{ lines: string[]; next?: string }> =>
-      ask('GET', `/v1/log?${toQuery(query)}`),
+    searchLog: (query: LogQuery): Promise<{ lines: string[]; next: string }> => ask('GET', `/v1/log?${toQuery(query)}`),
     restart: (process?: string): Promise<ConfigReport> => ask('POST', '/v1/restart', defined({ process })),
     /** Sends lines of JSON, and returns the lines of the answer. */
     exec: (lines: AsyncIterable<Uint8Array>): Promise<Readable> => open('POST', '/v1/exec', lines),

@@ -28,7 +28,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
       : new Notifier({
           ...{ command: config.notify, path: paths.events, network: config.network, log },
           state: () => parts.engine.state,
-          problems: () => reporter.status().problemRecords ?? [],
+          problems: () => reporter.status().problemRecords,
           onChange: () => events.emit('statusChanged')
         })
   events.on('stateChanged', () => notifier?.changed())

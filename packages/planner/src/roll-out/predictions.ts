@@ -43,7 +43,7 @@ import {
 /** Predicts whether a peer can skip a version for a later one of the log (R4). The peer itself decides with `planSkips`. */
 export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, version: number): boolean {
   const found = findLineage(log, at.class, at.running)
-  if (found === undefined || at.running >= version || !canRun('>=0.4.0', at.instar)) return false
+  if (found === undefined || at.running >= version) return false
   // A peer whose old version does not start either keeps trying the new one.
   if (at.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [at.running], channel: at.channel }

@@ -52,7 +52,6 @@ describe('a peer at which version 2 has failed', () => {
     ['the next release is halted', [folder, folder], failedAt(2), { halted: [3] }],
     ['the peer still runs it', [folder, folder], onTrial(2, { phase: 'rollingBack' })],
     ['the old version does not start either', [folder, folder], failedAt(2, { hasFailed: true })],
-    ['the peer runs Instar 0.3.0', [folder, folder], { ...failedAt(2), instar: '0.3.0' }],
     ['the class of the peer is unknown', [folder, folder], { ...failedAt(2), class: 'Bank' }]
   ])('cannot skip it if %s', (_, ...args) => {
     expect(skips(...args)).toBe(false)

@@ -16,8 +16,7 @@ import {
   toClause,
   wholeWords,
   type PeerState,
-  type VersionProgress,
-  fromOldProblem
+  type VersionProgress
 } from '@instar/core'
 import * as z from 'zod'
 import { awaitedApprovalSchema } from '../schema/approval.js'
@@ -131,8 +130,7 @@ export class ProblemNews {
   of(problems: readonly ProblemRecord[], reported: Reported, nowMs: number): News[] {
     const groups = Map.groupBy(problems, ({ code, version, subject }) => [code, version, subject].join())
     const present = new Map([...groups].map(([key, same]) => [key, same.map(each => each.text).join(' ')]))
-    const newKeys = new Map([...present].map(([key, text]) => [fromOldProblem(text).subject, key]))
-    const known = new Map(Object.entries(reported.problems).map(([key, text]) => [newKeys.get(key) ?? key, text]))
+    const known = new Map(Object.entries(reported.problems))
     const before = this.#differsSinceMs
     const news: News[] = []
     this.#differsSinceMs = new Map()

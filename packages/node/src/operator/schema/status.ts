@@ -398,7 +398,7 @@ export const peerStatusSchema = z.object({
   labels,
   channel,
   instar: z.string().describe('The release of Instar that this peer runs.'),
-  node: z.string().optional().describe('The version of Node that this peer runs, and gives to programs as `{node}`.'),
+  node: z.string().describe('The version of Node that this peer runs, and gives to programs as `{node}`.'),
   previousInstar: z.string().optional().describe('While an update is on trial: the release that may still return.'),
   ...updateFields,
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
@@ -498,7 +498,7 @@ export const peerStatusSchema = z.object({
     ),
   expiries: z.array(expirySchema).describe('Everything that expires, soonest first. At most 20 members are listed.'),
   problems: z.array(z.string()).describe('Problems that the operator has to solve, one sentence each.'),
-  problemRecords: z.array(problemSchema).optional().describe('The same problems as data. Absent before Instar 0.4.0.'),
+  problemRecords: z.array(problemSchema).describe('The same problems as data.'),
   keeps: z.string().optional().describe('Which old code this peer keeps for a member that is behind.'),
   warnings: z
     .array(z.string())

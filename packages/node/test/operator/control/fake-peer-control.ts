@@ -16,6 +16,7 @@ export const someStatus: PeerStatus = {
   groups: ['north'],
   labels: {},
   instar: '0.1.0',
+  node: process.versions.node,
   epoch: 2,
   joined: true,
   addresses: ['/ip4/127.0.0.1/tcp/4001'],
@@ -81,6 +82,7 @@ export const someStatus: PeerStatus = {
   ],
   expiries: [],
   problems: [],
+  problemRecords: [],
   needed: [],
   callsPerVersion: { 1: { calls: 10, disallowed: 0, errors: 0 }, 2: { calls: 4, disallowed: 1, errors: 0 } }
 }

@@ -72,9 +72,3 @@ it('reports a problem once, although its figures change and it has a short gap',
   const events = lists.flatMap((problems, ms) => news.of(problems, reported, ms).map(({ event }) => `${ms} ${event}`))
   expect(events).toEqual(['3 problemBegan', '9 problemEnded'])
 })
-
-it('does not repeat a problem that Instar 0.3.0 has reported', () => {
-  const text = 'The clock is 5 s ahead: set it.'
-  const reported = { ...nothingReported(), problems: { 'The clock is # ahead': text } }
-  expect(new ProblemNews({ beginMs: 0, endMs: 0 }).of([{ code: 'clock', text }], reported, 0)).toEqual([])
-})
