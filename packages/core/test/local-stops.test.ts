@@ -109,7 +109,7 @@ describe("an operator's no", () => {
     expect(second.state).toMatchObject({ joinedAt: 2, running: 2 })
   })
 
-  it('is stored in the entries that Instar 0.2.0 reads', () => {
+  it('is stored in the entries that Instar 0.4.0 reads', () => {
     const peer = reach('trial')
     peer.input(order('rollBack', 2))
     const hold = expect.objectContaining({ type: 'operator', word: 'hold', version: 2 }) as unknown

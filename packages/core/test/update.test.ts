@@ -153,7 +153,7 @@ it.each([
   publish(serviceRelease)
   settle()
   expect([peer.state.config.instar, peer.state.running]).toEqual(['0.0.0', 3])
-  // Instar 0.2.0 reads the hold there.
+  // The update's own entry stores the hold.
   expect(peer.disk.journal.findLast(each => each.type === 'update')).toMatchObject({ held: true })
   peer.input({ fact: 'operator', word: 'resume', version: 2 })
   settle()

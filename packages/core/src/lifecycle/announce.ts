@@ -59,7 +59,7 @@ export function announce(turn: Turn): void {
 
 function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementContent {
   const { log, lineage } = state
-  // A member without a service claims the newest version, so that Instar 0.2.0 keeps no older one for it.
+  // A member without a service claims the newest version, because each announcement must name one, and the member needs no older code.
   const running = lineage === undefined ? log.length : state.running
   const served = servedRange(state)
   const coverage = findRunningCoverage(state)

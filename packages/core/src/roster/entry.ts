@@ -165,10 +165,7 @@ export type Admission =
   /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
 
-/**
- * The class of a member without a service. No release may define it, so Instar 0.2.0 sees a class that it does not know, and leaves the
- * member out of its waves too.
- */
+/** The class of a member without a service. No release may define it, so the member is in the waves of no class. */
 export const noClass = 'none'
 
 /** Whether a peer runs a service, according to its announcement, its status or its certificate. */

@@ -243,7 +243,7 @@ export function foldHold(holds: Map<number, Hold>, entry: JournalEntry): void {
   if (word === 'resume' && isSameVersion(holds.get(version)?.chainId, chainId)) holds.delete(version)
 }
 
-/** Returns the entries that add these holds to a journal. Instar 0.2.0 reads the hold of an update only from the update's own entry. */
+/** Returns the entries that add these holds to a journal. The hold of an update goes into the update's own entry, from which `foldHold` learns its kind. */
 export function holdEntries(holds: ReadonlyMap<number, Hold>, journal: readonly JournalEntry[]): JournalEntry[] {
   const updates = journal.filter(each => each.type === 'update')
   return [...holds].map(([version, { chainId, isUpdate }]) => {

@@ -181,7 +181,7 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
 
 function documentsFor({ trust, overlay, credentials }: ExchangeInit, { heads, credential = {} }: Pull, peer: string) {
   const missing = trust.documentsMissingFrom(heads)
-  // Only the credential in a hello counts here. Instar 0.2.0 sends none, and would pass everything on to strangers.
+  // Only the credential in a hello counts here. A peer that sends none there might pass everything on to strangers.
   if (!overlay.privacy.mayKnow(peer)) {
     const isLapsed = credentials?.isLapsed(peer) === true
     return missing.filter(each => isPublicInPrivate(trust.state(), each, isLapsed))

@@ -172,7 +172,7 @@ function withWholeUpgrades(built: readonly BuiltUpgrade[], { log, place }: Upgra
 
 type StatedSteps = NonNullable<Descriptor['steps']>
 
-/** Returns the steps of each program. It leaves out those that ask nothing of a peer, so that Instar 0.3.0 can still run such a release. */
+/** Returns the steps of each program. It leaves out those that ask nothing of a peer, as the command of Instar 0.4.0 does. */
 function stepsOfRelease(built: readonly BuiltUpgrade[], init: UpgradeInit): StatedSteps {
   return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, upgrades]) => {
     const [files = {}, ...others] = upgrades.map(each => each.module.builtProgram?.steps ?? {})

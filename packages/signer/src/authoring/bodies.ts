@@ -77,7 +77,7 @@ export function delegatedBody(
   return { ...common('targets', version, expires), instar: { role }, targets: Object.fromEntries(targets) }
 }
 
-/** Adds the support members to the body of an admission document. Without any, the body is the same that 0.2.0 builds. */
+/** Adds the support members to the body of an admission document. Without any, the body has no list, as in the proposals of 0.4.0. */
 export function withSupport(body: JsonObject, peers: Iterable<string>): JsonObject {
   const marked = [...new Set(peers)].sort()
   return marked.length === 0 ? body : { ...body, instar: { role: 'admission', marked } }

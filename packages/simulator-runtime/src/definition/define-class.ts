@@ -61,7 +61,7 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly headers?: true
   /** See {@link MemberOptions}. */
   readonly onMembersChanged?: string
-  /** Present if the state lies in files, as a program's does. Only the build and peers of Instar 0.2.0 read it. */
+  /** Present if the state lies in files, as a program's does. Only the build reads it. */
   readonly directory?: object
   /** Present if the class was defined with `defineProgram`. */
   readonly program?: ProgramDefinition

@@ -45,7 +45,7 @@ export function moveUpdate(
   entries.push(toUpdateEntry(state, progress))
 }
 
-/** Tries a failed update again. Its record repeats the marks of the resume, because Instar 0.2.0 reads them there. */
+/** Tries a failed update again. Its record repeats the marks of the resume, because `restoreUpdates` reads them there. */
 export function resumeUpdate(turn: Turn, version: number): void {
   const progress = Object.assign(ensureUpdateProgress(turn, version), resumeMarksOf(turn.state, version))
   if (isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
