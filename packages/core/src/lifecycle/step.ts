@@ -5,6 +5,7 @@ import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.j
 import { announce } from './announce.js'
 import { distrustLastCheck, driveSlots, memberChecked } from './drive-slots.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
+import { recordLostBundle, recoverLostCode } from './lost-code.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
 import {
@@ -132,14 +133,15 @@ const rules: readonly Rule[] = [
   endRehearsals,
   judgeSimulations,
   countStandstill,
+  recoverLostCode,
   turn => (turn.isWalking = catchUp(turn)),
-  unlessWalking(introduceVersions),
+  unlessWalking(unlessCodeIsLost(introduceVersions)),
   endTrials,
   driveOutage,
   retireVersions,
   driveHost,
   // The host must first finish the previous upgrade, because a rehearsal cannot copy the state during a switch.
-  unlessWalking(decideUpgrade),
+  unlessWalking(unlessCodeIsLost(decideUpgrade)),
   driveProbes,
   driveUpdates,
   // The rules from here on change no phase and write nothing to the journal. So each of them runs once in a step.
@@ -177,6 +179,10 @@ function rulesOf(state: PeerState): readonly Rule[] {
 
 function unlessWalking(rule: Rule): Rule {
   return turn => (turn.isWalking ? undefined : rule(turn))
+}
+
+function unlessCodeIsLost(rule: Rule): Rule {
+  return turn => (turn.state.lostCode === undefined ? rule(turn) : undefined)
 }
 
 function applyFact(turn: Turn, fact: Fact): void {
@@ -260,8 +266,7 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'used':
       return noteUse(turn, fact.version)
     case 'bundleLost':
-      state.bundles.delete(fact.bundle)
-      return
+      return recordLostBundle(turn, fact.bundle)
     case 'hostExited':
       return hostExited(turn, fact)
     case 'hostSpent':

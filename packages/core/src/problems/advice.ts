@@ -126,6 +126,11 @@ const waits = {
     says: it => it.why,
     remedy: it => [[run(`if no peer has it, run % with the code of version ${it.version}`, 'peer add-bundle <path>')]]
   },
+  // The cause names the version whose code is lost, which is not the version that waits.
+  lostCode: {
+    blocks: true,
+    remedy: () => [[run('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')]]
+  },
   rehearsal: {
     blocks: true,
     remedy: it => [

@@ -195,13 +195,17 @@ function refusalWait(state: PeerState, version: number): Found {
 /** One failed attempt needs no person, because the peer retries. */
 function machineWait(state: PeerState, progress: VersionProgress, now: Now): Found {
   const { version, phase, attempt, rehearsal, lack, neededConfig, reason, cause } = progress
+  const lost = state.lostCode?.bundle
+  if (lost !== undefined && (state.bundles.get(lost)?.attempt ?? 0) > 0)
+    return { code: 'lostCode', endsByItself: !isStalled(state, lost, now) }
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  const isUnavailable = upgrade !== undefined && unavailableBundle(state, upgrade) !== undefined
+  // The check of the machine also finds a missing bundle, but its remedy would not help.
+  if (isUnavailable && bundlesToRun(state, upgrade).some(id => isStalled(state, id, now)))
+    return { code: 'download', endsByItself: false }
   if (lack !== undefined) return { code: 'machine', cause: lack.words }
   if (neededConfig !== undefined) return { code: 'config', cause: neededConfig }
-  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-  if (upgrade !== undefined && unavailableBundle(state, upgrade) !== undefined) {
-    const endsByItself = !bundlesToRun(state, upgrade).some(id => isStalled(state, id, now))
-    if (phase === 'fetching' || !endsByItself) return { code: 'download', endsByItself }
-  }
+  if (isUnavailable && phase === 'fetching') return { code: 'download', endsByItself: true }
   const failsOnCopy = isReady(progress) && rehearsal.cause !== undefined && rehearsal.attempt > 1
   if (failsOnCopy || (phase === 'rehearsing' && attempt > 1))
     return { code: 'rehearsal', cause: reason ?? 'no cause is known' }

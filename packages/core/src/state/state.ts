@@ -120,6 +120,8 @@ export interface PeerState {
   /** Whether a command of `instar exec` runs. */
   hasExec?: boolean
   bundles: Map<string, BundleState>
+  /** Set while all later versions wait for a bundle of the running version. `reason` is the reason that those versions show. */
+  lostCode?: { readonly bundle: string; readonly reason: string } | undefined
   /** For each version, when it was last called. */
   quiet: Map<number, Quiet>
   /** The total time without a serving host, from the peer's start to the last call of `step`. */

@@ -147,8 +147,9 @@ function settingAt(log: VersionLog, { running }: PeerProgress) {
 function toObstacle(log: VersionLog, at: PeerProgress, problem: Problem, error?: string): Obstacle {
   const { next, remedies } = adviceOn(problem, settingAt(log, at))
   const found = { peer: at.peer, error: error ?? wordsThere(problem, at.peer), next, remedies }
-  if (isWait(problem.code))
-    return { ...found, next: `${next} The roll-out then continues.`, patience: longPatience, isLocal: true }
+  // A peer announces lost code only after two downloads have failed.
+  const patience = problem.code === 'lostCode' ? 1 : longPatience
+  if (isWait(problem.code)) return { ...found, next: `${next} The roll-out then continues.`, patience, isLocal: true }
   return { ...found, ...(error === undefined && { trouble: problem }), patience: Number(mayEndSoon(at, problem)) }
 }
 

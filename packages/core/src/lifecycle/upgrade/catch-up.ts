@@ -38,7 +38,7 @@ export function catchUp(turn: Turn): boolean {
   settlePassed(turn)
   if (state.oneByOne !== undefined && state.running >= state.oneByOne.last) state.oneByOne = undefined
   if (isUnderWay(state)) return state.walk?.isBegun === true && state.running === state.walk.from
-  const to = state.lineage === undefined ? undefined : chooseDestination(turn)
+  const to = state.lineage === undefined || state.lostCode !== undefined ? undefined : chooseDestination(turn)
   if (to === undefined) {
     abandonWalk(turn)
     return false
