@@ -121,7 +121,7 @@ export class PublishedClasses {
     const held = await readBundle(folder).catch((cause: unknown) => {
       throw new InstarError(
         'BundleUnavailable',
-        `The command needs the code of ${source}, but the peer in ${this.#dataDirectory} does not have it: use --data with a peer that has run it.`,
+        `The command needs the code of ${source}, but it is damaged or missing at the peer in ${this.#dataDirectory}: run instar peer add-bundle <path> with that code, or use --data with a peer that has run it.`,
         { cause, detail: { bundle } }
       )
     })

@@ -1,16 +1,28 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundlesOfVersion, defined, durationWords, InstarError, plural, sizeWords, toIsoTime } from '@instar/core'
+import {
+  bundlesOfVersion,
+  defined,
+  durationWords,
+  entryOf,
+  InstarError,
+  plural,
+  routelessBundleId,
+  sizeWords,
+  toIsoTime
+} from '@instar/core'
 import type { Workplace } from '@instar/images'
 import type { RestoreOffer } from '@instar/node'
 import type { Garbage, GarbageReport } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildClass } from '../authoring/build-class.js'
+import { routelessBundle } from '../authoring/program-folder.js'
 import { programFilesAt, sourceAt, withWorkplace, type NamedSource } from '../authoring/program-images.js'
 import { uploadBundles } from '../authoring/upload-bundles.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
@@ -221,7 +233,7 @@ function addPeerAddBundle(peer: Command): void {
     )
     .summary('give a peer the code of a published version')
     .description(
-      'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
+      'Use this if a peer needs code that no other peer has any more: that of an old version, or of a version whose files are damaged. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
     )
     .examples('instar peer add-bundle ./gitea-1.25.4', 'instar peer add-bundle ./v2.ts')
     .run(addBundle)
@@ -243,13 +255,26 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
         `${path} is not the code of any published version: give a program's released folder, a module under its original name, or the folder --out of the module's release.`
       )
     const ids = bundles.map(each => each.bundle)
-    if (!dryRun) await withPeer(options, io, client => uploadBundles(client, ids, folder, () => undefined), 'endless')
+    const upload = async (client: ControlClient): Promise<void> => {
+      await uploadBundles(client, ids, folder, () => undefined)
+      // The folder of a program lacks the generated module, which can be damaged too.
+      if (bundles.some(({ version }) => bundlesOfVersion(entryOf(log, version).descriptor).includes(routelessBundleId)))
+        await uploadRoutelessBundle(client, workplace.newPath())
+    }
+    if (!dryRun) await withPeer(options, io, upload, 'endless')
     io.result({ dryRun, bundles }, () =>
       bundles.map(
         each => `${dryRun ? 'Would add' : 'Added'} the bundle ${each.bundle.slice(0, 12)}… of version ${each.version}.`
       )
     )
   })
+}
+
+async function uploadRoutelessBundle(client: ControlClient, scratch: string): Promise<void> {
+  const { writeBundle } = await import('@instar/bundler')
+  await mkdir(scratch)
+  await writeBundle(join(scratch, routelessBundleId), await routelessBundle())
+  await uploadBundles(client, [routelessBundleId], scratch, () => undefined)
 }
 
 /** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to the workplace. */

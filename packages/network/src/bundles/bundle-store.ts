@@ -4,6 +4,7 @@ import {
   InstarError,
   messageOf,
   parseManifest,
+  unlessCode,
   unlessMissing,
   type CodeRef,
   type Manifest,
@@ -106,6 +107,12 @@ export class BundleStore {
    */
   async programFolder(bundle: string, use: Use = 'writable'): Promise<string> {
     return (await this.#verified(bundle, use)).programFolder().catch(unreadable(bundle))
+  }
+
+  /** Verifies the files of a bundle, if it is stored. A damaged bundle reverts to an unfinished download. */
+  async setAsideIfDamaged(bundle: string): Promise<void> {
+    // An unreadable bundle stays, and its next use reports the error.
+    if (this.has(bundle)) await this.#verified(bundle, 'readOnly').catch(unlessCode('BundleUnavailable'))
   }
 
   /** Reads one part of a manifest for another peer. The default is the first part. */

@@ -16,7 +16,9 @@ export class BundleUpload {
     this.#store = store
   }
 
+  /** Verifies a stored bundle first. Otherwise a command would skip the upload or the download that repairs it. */
   async bundle(id: string): Promise<BundleState> {
+    await this.#store.setAsideIfDamaged(id)
     return this.#stateOf(id)
   }
 

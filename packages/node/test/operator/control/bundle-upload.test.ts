@@ -1,4 +1,4 @@
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
@@ -45,6 +45,17 @@ describe('uploading a bundle', () => {
     })
     expect((await readFile(await store.modulePath({ bundle: id, entry: 'large.bin' }))).equals(large)).toBe(true)
     expect((await upload.putManifest(id, encodeManifest(manifest))).complete).toBe(true)
+  })
+
+  it('asks for the damaged file of a stored bundle, so that an upload repairs it', async () => {
+    const store = await emptyStore()
+    const upload = new BundleUpload(store)
+    await upload.putManifest(id, encodeManifest(manifest))
+    await upload.putFiles(id, inParts(Buffer.concat([large, small]), 100_001))
+    await writeFile(await store.modulePath({ bundle: id, entry: 'small.bin' }), 'bad')
+    expect((await upload.bundle(id)).complete).toBe(false)
+    expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['small.bin'])
+    expect((await upload.putFile(id, 'small.bin', inParts(small, 3))).complete).toBe(true)
   })
 
   it('begins anew if the cleaner has removed an interrupted upload', async () => {
