@@ -1,6 +1,6 @@
 import { leftOutWords, namePeers, plural, type Group, type PeerFacts } from '@instar/core'
 import { wait } from '@instar/scheduler'
-import { trialMs, type PlannedPeer, type Wait } from './planned-peer.js'
+import { trialMs, type PlannedPeer, type RollOutInit, type Wait } from './planned-peer.js'
 
 interface CountedGroup {
   readonly group: Group
@@ -15,12 +15,18 @@ interface CountedGroup {
 export class GroupLimits {
   readonly #byPeer = new Map<string, Array<{ readonly counted: CountedGroup; readonly position: number }>>()
 
-  constructor(groups: readonly Group[], peers: readonly PeerFacts[], planned: ReadonlyMap<string, PlannedPeer>) {
-    const reachable = new Set(peers.filter(each => each.reachable).map(each => each.peer))
+  constructor(
+    { groups, others = [] }: RollOutInit,
+    peers: readonly PeerFacts[],
+    planned: ReadonlyMap<string, PlannedPeer>
+  ) {
+    const reachable = new Set([...peers.filter(each => each.reachable), ...others].map(each => each.peer))
+    // While one member stays on its version, no other member is the last to upgrade.
+    const staying = new Set(others.filter(each => !each.getsRelease).map(each => each.peer))
     for (const [index, group] of groups.entries()) {
       const counted: CountedGroup = { group, index, down: [], waitingCount: 0, lastEndMs: 0 }
       for (const [position, peer] of group.members.entries()) {
-        if (planned.has(peer)) counted.waitingCount++
+        if (planned.has(peer) || staying.has(peer)) counted.waitingCount++
         if (!reachable.has(peer)) counted.down.push({ peer, position, untilMs: Infinity })
         this.#byPeer.set(peer, [...(this.#byPeer.get(peer) ?? []), { counted, position }])
       }

@@ -83,7 +83,7 @@ export class LargeRollOut {
   constructor(init: RollOutInit, peers: readonly PeerFacts[], planned: ReadonlyMap<string, PlannedPeer>) {
     this.#init = init
     this.#planned = planned
-    this.#limits = new GroupLimits(init.groups, peers, planned)
+    this.#limits = new GroupLimits(init, peers, planned)
     this.#nowMs = init.nowMs
     for (const ofClass of Map.groupBy(peers, each => each.class).values()) {
       const first = planned.get(ofClass.find(each => planned.has(each.peer))?.peer ?? '')

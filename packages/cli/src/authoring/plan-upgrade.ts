@@ -140,7 +140,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
           .filter(each => each.length > 0)
   const furtherRollOuts = []
   for (const each of further)
-    furtherRollOuts.push({ channel: channelOf(each[0] ?? {}), ...(await planRollOut(each, log, init)) })
+    furtherRollOuts.push({ channel: channelOf(each[0] ?? {}), ...(await planRollOut(each, serving, log, init)) })
   const halted = status.trust.halts.map(each => each.version)
   const tooOld = neededUpdates(log, members, halted)
   return {
@@ -162,7 +162,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
       })
     })),
     peers: peers.map(each => planPeer(each, log, descriptor)),
-    rollOut: await planRollOut(first, log, init),
+    rollOut: await planRollOut(first, serving, log, init),
     ...(further.length > 0 && { furtherRollOuts }),
     ...defined({ paths: planPaths(log, serving) }),
     ...(runsService(status) && defined({ stateBytes: status.host.stateBytes })),
@@ -214,7 +214,13 @@ interface Known extends Omit<PeerProgress, 'versions'> {
 /** How long the plan of a large network may run scheduling functions. */
 const functionsMsMax = 15_000
 
-async function planRollOut(members: readonly Known[], log: VersionLog, init: PlanInit): Promise<RollOutPlan> {
+/** Predicts the waves of `members`. @param serving all members with a service, because a group can span channels */
+async function planRollOut(
+  members: readonly Known[],
+  serving: readonly Known[],
+  log: VersionLog,
+  init: PlanInit
+): Promise<RollOutPlan> {
   const { admissionOf } = await import('@instar/signer')
   const version = log.length
   const { chainId, descriptor } = entryOf(log, version)
@@ -232,15 +238,20 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
       upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
     }
   })
+  const included = new Set(members)
+  const others = serving.filter(each => !included.has(each))
   const replicas = peers.filter(each => traitsOf(each.upgrade).isReplicated).map(each => each.facts)
-  const groups = [...Map.groupBy(replicas, each => each.class).values()]
-    .map(cluster => cluster.map(each => each.peer))
+  const groups = [...Map.groupBy(replicas, each => each.class)]
+    .map(([name, cluster]) => [...cluster, ...others.filter(each => each.class === name)].map(each => each.peer))
     .reduce(limitedGroups, [...admissionOf(init.trusted).groups.values()])
   return simulateRollOut({
     version,
     nowMs: init.nowMs,
     createdMs: Date.parse(descriptor.createdAt),
     peers,
+    others: others.flatMap(each =>
+      each.reachable ? { peer: each.peer, getsRelease: getsVersion(log, each, version) } : []
+    ),
     groups,
     signal: AbortSignal.timeout(functionsMsMax),
     decide: (code, inputs) => sandbox.decide(new TextDecoder().decode(init.codeOf(code)), inputs)

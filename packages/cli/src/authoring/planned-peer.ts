@@ -24,6 +24,8 @@ export interface RollOutInit {
   readonly createdMs: number
   /** All members. A member has no `upgrade` if the release does not change its class. */
   readonly peers: ReadonlyArray<{ readonly facts: PeerFacts; readonly upgrade: Upgrade | undefined }>
+  /** The live members that `peers` leaves out, such as those of other channels. They are up, and so count against no limit. */
+  readonly others?: ReadonlyArray<{ readonly peer: string; readonly getsRelease: boolean }>
   readonly groups: readonly Group[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>

@@ -154,7 +154,7 @@ class Simulation {
 
   /** Returns false if the rounds have reached `workMax`. */
   async #runRounds(): Promise<boolean> {
-    const limits = new GroupLimits(this.#init.groups, this.#peers, this.#planned)
+    const limits = new GroupLimits(this.#init, this.#peers, this.#planned)
     while (this.#nowMs < Infinity && this.#work < workMax && this.#waiting().length > 0) {
       await this.#round(limits)
       this.#nowMs = this.#nextMs()
