@@ -69,7 +69,11 @@ export function classifyChange(
 
 /** Whether a phase has changed, or another field that gates read. Such a change has the higher rate limit. */
 export function isDecisiveChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
-  return differsIn(each => [each.running, each.served, listProgress(each).map(decisivePartOf)], before, after)
+  return differsIn(
+    each => [each.running, each.served, each.channel, listProgress(each).map(decisivePartOf)],
+    before,
+    after
+  )
 }
 
 /** With at most this many other peers, announcements cost too little to hold any back. */

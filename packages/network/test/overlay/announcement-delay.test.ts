@@ -1,7 +1,7 @@
 import type { AnnouncementContent, Phase } from '@instar/core'
 import { patienceMs } from '@instar/core/for-schedules'
 import { expect, test } from 'vitest'
-import { classifyChange, delayOfChange, type Change } from '../../src/overlay/announcement-delay.js'
+import { classifyChange, delayOfChange, isDecisiveChange, type Change } from '../../src/overlay/announcement-delay.js'
 import { contentAt } from '../peers.js'
 
 const chainId = '0'.repeat(16)
@@ -49,4 +49,8 @@ test('members announce a shared change by rank, and before the waves pass them o
 
 test('the first members announce a trial after a minute, and the others only if it lasts', () => {
   expect([0, 0.5].map(place => delayOfChange('detail', 10_000, place) / 60_000)).toEqual([1, 20])
+})
+
+test('a change of the channel is decisive, because the next release must count the peer', () => {
+  expect(isDecisiveChange({ ...waiting, channel: 'beta' }, waiting)).toBe(true)
 })
