@@ -495,6 +495,7 @@ export {
   belongsTo,
   channelOf,
   hasNoPath,
+  missesVersion,
   migrationAt,
   missingMigrations,
   promotedVersionOf,

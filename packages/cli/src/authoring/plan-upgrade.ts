@@ -29,6 +29,7 @@ import {
   skipsSeries,
   traitsOf,
   hasService,
+  missesVersion,
   type ClassUpgrade,
   type CodeRef,
   type Descriptor,
@@ -96,7 +97,7 @@ interface PeerPlan {
   readonly peer: string
   readonly class: string
   readonly running: number
-  /** What the peer will do. `renumber` means that its class is unaffected, so only its version number changes. `revert` and `stay` mean that a repair has no upgrade for it. */
+  /** What the peer will do. `renumber` means that its class is unaffected, so only its version number changes. `revert` and `stay` mean that the release has no upgrade for it. */
   readonly will: 'upgrade' | 'renumber' | 'revert' | 'stay'
   /** Lowest and highest version that the peer serves before its upgrade. */
   readonly servesBefore: readonly [low: number, high: number]
@@ -161,7 +162,10 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
         new: `version ${descriptor.version}`
       })
     })),
-    peers: peers.map(each => planPeer(each, log, descriptor)),
+    peers: [
+      ...peers.map(each => planPeer(each, log, descriptor)),
+      ...serving.filter(each => missesVersion(log, each, descriptor.version)).map(planStay)
+    ],
     rollOut: await planRollOut(first, serving, log, init),
     ...(further.length > 0 && { furtherRollOuts }),
     ...defined({ paths: planPaths(log, serving) }),
@@ -292,6 +296,12 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, reverts }: D
   }
 }
 
+function planStay({ peer, class: className, running, served }: Known): PeerPlan {
+  const serves = [served?.[0] ?? running, running] as const
+  const blockers = [`no upgrade path from version ${running}`]
+  return { peer, class: className, running, will: 'stay', servesBefore: serves, servesAfter: serves, blockers }
+}
+
 function comesFirst(version: number, { versions }: Known): string {
   const at = versions.find(each => each.version === version)
   const held = at?.held === true ? ', held' : ''
@@ -328,8 +338,10 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
   const { version, title, classes, peers } = plan
   if (plan.update !== undefined) return plan.update
   const affected = peers.filter(each => each.will === 'upgrade').length
+  const isRenumbered = peers.every(each => each.will === 'upgrade' || each.will === 'renumber')
+  const others = isRenumbered ? ' The others only update their version number.' : ''
   return [
-    `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade. The others only update their version number.`,
+    `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade.${others}`,
     ...classes.map(each => ['', ...classLines(each)]),
     '',
     peerPlanText(plan, output)

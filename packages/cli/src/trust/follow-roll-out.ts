@@ -9,6 +9,8 @@ import {
   shortPeer,
   type VersionLog,
   getsVersion,
+  channelOf,
+  missesVersion,
   wordsThere
 } from '@instar/core'
 import type { PeerStatus, RollOut, Why } from '@instar/node/control'
@@ -87,7 +89,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     if (!allMembersOf(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
-      const { words, ...details } = tally.end
+      const { words, notes = [], ...details } = tally.end
       const peers = peersGetting(log, status, version)
       const [differences, coverage] = await Promise.all([
         differencesAt(peers, version, options, io),
@@ -98,6 +100,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       const remarks = { ...(asking.length > 0 && { asking }), ...(differences.length > 0 && { differences }) }
       io.result({ ...counts, done: true, ...details, ...remarks, ...(coverage.length > 0 && { coverage }) }, () => [
         io.style('green', words),
+        notes.map(each => io.style('yellow', each)),
         coverage.map(({ result, text }) => (result === 'tested' ? text : io.style('yellow', text))),
         differences.map(each => io.style('yellow', each)),
         asking.length === 0 ? [] : io.style('yellow', answer)
@@ -109,22 +112,36 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
 }
 
 /** How far a roll-out has come at the peers that take part in it. */
-interface Tally {
+export interface Tally {
   readonly shown: RollOut
   readonly committed: number
   readonly peers: number
   /** Set if the version is stopped at all peers. */
   readonly stop?: Obstacle
   /** Set once all of these peers have committed. */
-  readonly end?: { readonly words: string; readonly silent?: number; readonly untested?: number }
+  readonly end?: {
+    readonly words: string
+    readonly silent?: number
+    readonly untested?: number
+    /** The members of the release's channels, live or silent, that have no upgrade path to it. */
+    readonly leftBehind?: readonly string[]
+    /** Sentences that name those members, with the remedy. */
+    readonly notes?: readonly string[]
+  }
 }
 
-function serviceTally(log: VersionLog, shown: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
-  const { version } = shown
+/** Counts the peers of a release of the service, and words the ending once no peer is pending. */
+export function serviceTally(log: VersionLog, rollOut: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
+  const { version } = rollOut
   const live = peersGetting(log, status, version)
-  const peers = live.length
+  // These members count, but are in no wave. They must not block a fix for all others, so the command does not wait for them.
+  const left = admittedPeersOf(status).filter(each => missesVersion(log, each, version))
+  const leftIds = new Set(left.map(each => each.peer))
+  const shown =
+    left.length === 0 ? rollOut : { ...rollOut, peers: rollOut.peers.filter(each => !leftIds.has(each.peer)) }
+  const peers = live.length + left.filter(each => each.reachable).length
   const pending = pendingPeersOf(log, status, version)
-  const committed = peers - pending.length
+  const committed = live.length - pending.length
   const askers = new Set(asking)
   if (pending.some(each => !askers.has(each.peer))) return { shown, committed, peers }
   const silent = admittedPeersOf(status).filter(
@@ -138,7 +155,19 @@ function serviceTally(log: VersionLog, shown: RollOut, status: PeerStatus, askin
       ? 'is published, but no member with a service is live'
       : `is committed at ${committed} of ${peers} live peers`
   const words = `Version ${version} ${where}${of}.${later}${untestedNote(untested, committed)}`
-  return { shown, committed, peers, end: { words, silent, untested } }
+  const missed = left.length > 0 && { leftBehind: [...leftIds], notes: describeLeftBehind(left, version) }
+  return { shown, committed, peers, end: { words, silent, untested, ...missed } }
+}
+
+/** Names the members that a version does not reach, with one remedy for each channel and running version. */
+function describeLeftBehind(members: readonly PeerProgress[], version: number): string[] {
+  const places = Map.groupBy(members, each => `${channelOf(each)} ${each.running}`)
+  return [...places.values()].flatMap(same =>
+    same.slice(0, 1).map(first => {
+      const [names, { running }] = [namePeers(same.map(each => each.peer)), first]
+      return `Version ${version} does not reach ${names}, because it has no upgrade path from version ${running}, which runs there. If your code reads the data of version ${running}, release again with --channel ${channelOf(first)} --reads ${running}. Otherwise use --from ${running}=<module> instead of --reads.`
+    })
+  )
 }
 
 /** A peer that has not opted in to updates of Instar counts as stopped, and takes no part. */

@@ -58,6 +58,12 @@ export function getsVersion(log: VersionLog, peer: Position, version: number): b
   )
 }
 
+/** Whether a version is for the channel of a peer, but no upgrade path leads there from the version that the peer runs. */
+export function missesVersion(log: VersionLog, peer: Position, version: number): boolean {
+  if (peer.running >= version || getsVersion(log, peer, version)) return false
+  return belongsTo(log, version, channelOf(peer)) && hasNoPath(log, peer)
+}
+
 /** Returns these versions and all whose changes they contain, in ascending order. A superseded version is not among the latter. */
 export function ancestryOf(log: VersionLog, versions: readonly number[]): readonly number[] {
   const found = new Set(versions)

@@ -184,7 +184,9 @@ function describeMember(
   const { log, config } = peerState
   const announced = withUpdate(log, entry.announcement, version)
   const { peer } = announced
-  const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
+  const { state, detail = history.failureAt(peer, version) ?? '' } = part.cohort.missesVersion
+    ? { state: part.cohort.state, detail: `it has no upgrade path from version ${announced.running.version}` }
+    : standingIn(log, announced, version)
   const listed = announced.versions.find(each => each.version === version)
   // This peer knows more about itself than it announces, such as the progress of a download.
   const knowsMore = peer === config.peer && state !== 'committed' && supersededWords(log, version) === undefined
@@ -270,7 +272,7 @@ function outcomeOf(
   const failedAt = namesOf(failed)
   // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
   const isCounted = (row: Participants): boolean =>
-    update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable
+    update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable && !row.missesVersion
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
   // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
   const waitsForFailures = ({ announced, reachable, state }: Participants): boolean =>
@@ -293,6 +295,8 @@ function outcomeOf(
       summary: `${name} is inconclusive at ${namesOf(inconclusive)}, so its roll-out is paused.`
     }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
+  const left = rows.filter(each => each.missesVersion)
+  const missed = left.length === 0 ? '' : `, and does not reach ${namesOf(left)}`
   const asking = waiting.filter(
     ({ announced, listed }) =>
       announced.asks && !versionInFront(announced, version) && waitWords(state, listed) === awaited.approval
@@ -305,12 +309,12 @@ function outcomeOf(
   if (!isOver)
     return {
       outcome: 'underWay',
-      summary: `${name} is ${standing}: it is committed at ${of(committed)}${failures}${approvals}.`
+      summary: `${name} is ${standing}: it is committed at ${of(committed)}${failures}${approvals}${missed}.`
     }
   if (countEntries(failed) > countEntries(committed))
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && total > 1 ? `all ${total} peers` : of(committed)
-  return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
+  return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}${missed}.` }
 }
 
 function namesOf(rows: readonly Participants[]): string {

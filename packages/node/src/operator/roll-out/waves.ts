@@ -61,7 +61,8 @@ export function forecastWaves(
     const { waves } = divide(cohorts, update.schedule)
     return { parts: listParts(), endMs: endOf(waves, update, slots.signed, nowMs, sinceMs) }
   }
-  const byUpgrade = Map.groupBy(participants, ({ announced }) => {
+  const reached = participants.filter(each => each.missesVersion === undefined)
+  const byUpgrade = Map.groupBy(reached, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
     return lineage && upgradeAt(log, { ...lineage, ...defined({ channel: announced.channel }) }, version)
   })

@@ -36,7 +36,10 @@ import {
   type Now,
   type PeerState,
   type VersionProgress,
+  channelOf,
   channelWaitOf,
+  missesVersion,
+  newestOf,
   isOffPath,
   ownChannel,
   usesChannels,
@@ -262,6 +265,12 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const runs = hasService(announcement)
     ? `version ${versionInUse(state.log, announcement.running.version, announcement.instar)}`
     : 'no service'
-  const summary = `It has announced that it ${channel}runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
+  const position = { channel: announcement.channel, running: announcement.running.version }
+  const newest = newestOf(state.log, channelOf(position)) ?? 0
+  const missed =
+    hasService(announcement) && missesVersion(state.log, position, newest)
+      ? ` It has no upgrade path to version ${newest}, the newest of the channel ${channelOf(position)}.`
+      : ''
+  const summary = `It has announced that it ${channel}runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${missed}${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }
