@@ -12,9 +12,11 @@ import {
   channelOf,
   channelsOf,
   upgradePathOf,
-  obstacleToOrder
+  obstacleToOrder,
+  hasService
 } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
+import type { PeerStatus, RollOut } from '@instar/node/control'
+import { serviceTally } from '../../packages/cli/src/trust/follow-roll-out.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfter } from './data.js'
 import { stateOf, type Observer, type World } from './world.js'
@@ -193,6 +195,25 @@ export class Promises implements Observer {
       !this.#wasApproved(peer)
     )
       throw new Breach('E', `all calls fail at peer ${peer.index}, and its status has no problem`)
+  }
+
+  /** F: `release` counts each live member of the release's channels, and counts none as committed that runs an older version. */
+  checkEnding(peer: SimulatedPeer): void {
+    const { log } = this.#world
+    const { version, descriptor } = log.at(-1)!
+    if (descriptor.instar !== undefined) return
+    const status = this.status(peer)
+    const members = [
+      ...(status.joined ? [{ ...status, running: status.running.version }] : []),
+      ...status.peers.filter(each => each.admitted && each.reachable)
+    ].filter(hasService)
+    const behind = members.filter(each => each.running < version && channelsOf(descriptor).includes(channelOf(each)))
+    const { peers, committed } = serviceTally(log, { version, peers: [] } as unknown as RollOut, status, [])
+    if (peers - committed < behind.length)
+      throw new Breach(
+        'F',
+        `release at peer ${peer.index} counts ${committed} of ${peers} peers, but version ${version} is missing at ${behind.length}`
+      )
   }
 
   #wasApproved(peer: SimulatedPeer): boolean {

@@ -183,6 +183,7 @@ export class Storm {
     const { does } = given
     if (given.does === 'update') this.author.update(peer, given.isBad ?? false)
     if (given.does === 'trouble') machine.trouble = given.trouble
+    if (given.does === 'trouble' && given.trouble === 'damagedCode') world.damage(peer)
     if (does === 'fork' && world.log.length > 1) world.sign(peer, { fact: 'forked', version: world.log.length })
     if (does === 'leave') this.#absent.add(peer)
     if (does === 'leave' || does === 'crash') peer.kill()
@@ -331,6 +332,7 @@ export class Storm {
   /** C: at a standstill, each peer waits for a person's choice or for other peers, or reports a problem. So does `release`. */
   #checkWaits(): void {
     const { world, promises } = this
+    for (const peer of world.peers) if (this.author.canWorkAt(peer)) promises.checkEnding(peer)
     const waiting = world.peers.filter(peer => {
       const { log, running, lineage } = peer.state
       // A newcomer that reaches no member knows no version.

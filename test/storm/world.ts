@@ -17,6 +17,7 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
+import { bundlesOf } from '../../packages/core/src/hosting/goal.js'
 import { certificate } from '../../packages/core/test/claims.js'
 import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
@@ -45,8 +46,8 @@ export interface Code {
   readonly flawAt?: number | undefined
 }
 
-/** What can be wrong with a machine. */
-export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration'] as const
+/** What can be wrong with a machine. With `damagedCode`, a file of the running release is damaged, and no other peer sends it. */
+export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration', 'damagedCode'] as const
 
 /** A signed document. All peers get the documents in the same order. */
 type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
@@ -64,6 +65,8 @@ export class Machine {
   side = 0
   isIdle = false
   trouble: (typeof troubles)[number] | undefined
+  /** The bundle that no other peer sends while the trouble is `damagedCode`. */
+  damagedBundle: string | undefined
   documentsCount = 0
   /** The id of the newest release that has converted the undeclared database. */
   poisonedBy = 0
@@ -100,6 +103,8 @@ export class World {
   readonly documents: Document[] = []
   log: VersionLog = []
   observer: Observer | undefined
+  /** For each peer, the bundles that its last rehearsal needs. */
+  readonly #rehearsed = new Map<SimulatedPeer, readonly string[]>()
 
   constructor(seed: number, peersCount: number) {
     this.machines = Array.from({ length: peersCount }, () => new Machine())
@@ -147,6 +152,16 @@ export class World {
   flawOf(peer: SimulatedPeer, { object }: HostPlan): Code['flaw'] {
     const { flaw, flawAt = peer.index } = this.codeOf(object)
     return flawAt === peer.index ? flaw : undefined
+  }
+
+  /** Damages a bundle at a peer, by default that of the running release. The peer notices the damage at once. */
+  damage(peer: SimulatedPeer, given?: string): void {
+    const object = peer.state.host.plan?.object
+    const bundle = given ?? object?.program?.bundle ?? object?.bundle
+    if (bundle === undefined) return
+    Object.assign(this.machineOf(peer), { trouble: 'damagedCode', damagedBundle: bundle })
+    peer.disk.bundles.delete(bundle)
+    peer.input({ fact: 'bundleLost', bundle })
   }
 
   areConnected(a: SimulatedPeer, b: SimulatedPeer): boolean {
@@ -221,7 +236,9 @@ export class World {
     }
     peer.act = effect => {
       this.observer?.effect(peer, effect)
+      if (effect.effect === 'rehearse') this.#rehearsed.set(peer, effect.plans.flatMap(bundlesOf))
       if (effect.effect === 'rehearseState') {
+        this.#rehearsed.set(peer, [effect.plan, peer.state.host.plan!].flatMap(bundlesOf))
         const machine = this.machineOf(peer)
         const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, peer.state.host.plan!) !== 'route'
         machine.catches = effect.replays === true && machine.hasSample && isNew
@@ -248,9 +265,19 @@ export class World {
 
   /** Adds to an input what depends on the machine. */
   #measured(peer: SimulatedPeer, fact: Fact): Fact {
-    if (fact.fact !== 'done' || fact.outcome.of !== 'rehearseState') return fact
+    if (fact.fact !== 'done') return fact
     const { outcome } = fact
-    const { trouble } = this.machineOf(peer)
+    const { trouble, damagedBundle } = this.machineOf(peer)
+    if (outcome.of !== 'rehearse' && outcome.of !== 'rehearseState') return fact
+    if (
+      damagedBundle !== undefined &&
+      this.#rehearsed.get(peer)?.includes(damagedBundle) &&
+      !peer.disk.bundles.has(damagedBundle)
+    ) {
+      const cause = toReason('notFetched', 'the bundle is not on this peer')
+      return { ...fact, outcome: { of: outcome.of, ok: false, transient: true, cause } }
+    }
+    if (outcome.of !== 'rehearseState') return fact
     if (trouble === 'noRehearsal')
       return {
         ...fact,
@@ -264,7 +291,10 @@ export class World {
     return {
       delaysMs: (from, to) => (this.areConnected(from, to) ? [1 + this.simulation.random(50)] : []),
       machine: peer => (this.machineOf(peer).trouble === 'fullDisk' ? { freeDiskBytes: 0 } : {}),
-      lostBundle: peer => this.machineOf(peer).trouble === 'noDownload',
+      lostBundle: (peer, bundle) => {
+        const { trouble, damagedBundle } = this.machineOf(peer)
+        return trouble === 'noDownload' || (trouble === 'damagedCode' && bundle === damagedBundle)
+      },
       candidate: ({ state }) => this.badUpdates.has(updateAt(state.log, state.update.work!.task.version)!.release),
       rehearse: (version, { index }) => {
         const { bundle, program } = this.log[version - 1]!.descriptor.classes[0]!

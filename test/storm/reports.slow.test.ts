@@ -1,0 +1,199 @@
+// Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
+import { shortPeer, type Descriptor, type Group } from '@instar/core'
+import { obstacleOf } from '@instar/planner'
+import type { TrustState } from '@instar/signer'
+import { describe, expect, it } from 'vitest'
+import { planUpgrade } from '../../packages/cli/src/authoring/plan-upgrade.js'
+import { serviceTally } from '../../packages/cli/src/trust/follow-roll-out.js'
+import { certificate } from '../../packages/core/test/claims.js'
+import { whyOf } from '../../packages/node/src/operator/status/why.js'
+import { createController } from './control.js'
+import type { Step } from './steps.js'
+import { after, release, thenMs } from './stories.js'
+import { Storm } from './storm.js'
+import { minuteMs, stateOf, type World } from './world.js'
+
+/** Returns the plan of the last version, as its author saw it at the first peer. */
+function planLastVersion(
+  world: World,
+  status = world.status(world.peers[0]!),
+  groups: readonly Group[] = [],
+  change = (last: Descriptor) => last
+) {
+  const known = world.log.map(each => each.descriptor)
+  const trusted = { paged: { rules: { groups: new Map(groups.entries()) } } } as unknown as TrustState
+  const nowMs = world.simulation.wallMs()
+  return planUpgrade(
+    { descriptor: change(known.at(-1)!), manifests: [] },
+    { known, trusted, status, nowMs, codeOf: () => undefined }
+  )
+}
+
+describe('damaged code that no other peer has', () => {
+  const damage: Step = { does: 'trouble', trouble: 'damagedCode', at: 1 }
+  const restart: Step = { does: 'crash', at: 1, thenMs: minuteMs }
+  const variants = [
+    ['a program that still runs', true, [damage]],
+    ['a program after a restart', true, [damage, restart]],
+    ['a class that still runs', false, [damage]],
+    ['a class after a restart', false, [damage, restart]]
+  ] as const
+
+  it.for(variants)('of %s ends the next release with the remedy', async ([, isProgram, steps]) => {
+    const { world, first, take, running } = await after(2, [...steps, release({})], isProgram)
+    for (const peer of [first, world.peers[1]!])
+      expect(obstacleOf(world.log, world.status(peer))).toMatchObject({
+        peer: world.peers[1]!.id,
+        error: expect.stringContaining('the code of version 1 is damaged or missing') as unknown,
+        next: expect.stringContaining('instar peer add-bundle <path>') as unknown,
+        patience: 1
+      })
+    expect(running()).toEqual([2, 1])
+    expect(world.status(world.peers[1]!).problems).toContainEqual(
+      expect.stringContaining('add-bundle <path>` with the code of version 1')
+    )
+    await take({ does: 'trouble', trouble: undefined, at: 1, thenMs })
+    expect(running()).toEqual([2, 2])
+  })
+
+  it.for(variants)('of %s breaks no promise', async ([, isProgram, steps]) => {
+    await new Storm({ seed: 3, peersCount: 3, isProgram, steps: [...steps, release({})] }).run()
+  })
+
+  it('is named while a late peer catches up on several versions', async () => {
+    const away: Step[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
+    const { world, first } = await after(3, [...away, { does: 'return', at: 1, thenMs }], false)
+    expect(obstacleOf(world.log, world.status(first))?.error).toContain('the code of version 1 is damaged or missing')
+  })
+
+  it('of the new release is named as such, and not as a lack of the machine', async () => {
+    const { world, first, take } = await after(1, [release({ schedule: 'manual' })], false)
+    world.damage(first, world.log[1]!.descriptor.classes[0]!.bundle)
+    await take({ does: 'peer approve', thenMs })
+    expect(obstacleOf(world.log, world.status(first))?.next).toContain('add-bundle <path> with the code of version 2')
+  })
+})
+
+describe('damaged code that another peer has', () => {
+  it('is fetched again while the release still runs', async () => {
+    const { world, first, take } = await after(2, [])
+    const { bundle } = first.state.host.plan!.object.program!
+    world.damage(first, bundle)
+    await take({ does: 'trouble', trouble: undefined, thenMs: minuteMs })
+    expect(first.disk.bundles).toContain(bundle)
+  })
+
+  it('is fetched again if the rehearsal of a new release finds the damage', async () => {
+    const { world, first, author, take, running } = await after(1, [], false)
+    await author.release(first, {})
+    world.simulation.run(() => first.state.versions.get(2)?.phase === 'rehearsing')
+    world.damage(first, world.log[1]!.descriptor.classes[0]!.bundle)
+    await take({ does: 'trouble', trouble: undefined, thenMs })
+    expect(running()).toEqual([2])
+  })
+})
+
+describe('a group with a limit of 1, and a member in each of two channels', () => {
+  async function planAndRelease(channel: string, steps: readonly Step[] = [], beforeLast?: 'approval') {
+    const { world, first, author, take, running } = await after(['stable', 'beta'], [])
+    const groups = [{ group: 'g', members: world.peers.map(each => each.id).sort(), limit: 1 }]
+    for (const peer of world.peers) peer.input({ fact: 'groups', groups })
+    await take({ does: 'return', thenMs: minuteMs }, ...steps)
+    const status = world.status(first)
+    const terms = author.terms.bind(author)
+    author.terms = change => ({ ...terms(change), ...(beforeLast && { beforeLast }) })
+    await take(release({ channel }))
+    const { rollOut, furtherRollOuts = [] } = await planLastVersion(world, status, groups)
+    return { rollOuts: [rollOut, ...furtherRollOuts], running: running() }
+  }
+
+  it.for([
+    ['beta', [1, 2]],
+    ['stable', [2, 1]],
+    ['all', [2, 2]]
+  ] as const)('has no member down in the plan of a release for %s', async ([channel, versions]) => {
+    const { rollOuts, running } = await planAndRelease(channel)
+    expect([rollOuts.flatMap(each => each.warnings), running]).toEqual([[], versions])
+  })
+
+  it('has its silent beta member down in the plan of a stable release', async () => {
+    const { rollOuts, running } = await planAndRelease('stable', [{ does: 'leave', at: 1, thenMs }])
+    expect([rollOuts[0]!.warnings, running[0]]).toEqual([[expect.stringContaining('down now')], 1])
+  })
+
+  it('needs no approval for a last member, because the other member stays on its version', async () => {
+    const { rollOuts, running } = await planAndRelease('beta', [], 'approval')
+    expect([rollOuts[0], running]).toMatchObject([{ approvals: [], warnings: [] }, [1, 2]])
+  })
+})
+
+it('counts the silent stable replica of a cluster as down in the plan of a beta', async () => {
+  const { world, first, take } = await after(['beta', 'stable'], [{ does: 'leave', at: 1, thenMs }])
+  const status = world.status(first)
+  await take(release({ channel: 'beta' }, 0))
+  const { rollOut } = await planLastVersion(world, status, [], last => ({
+    ...last,
+    classes: last.classes.map(each => ({ ...each, program: { ...each.program!, replicated: true } }))
+  }))
+  expect(rollOut.warnings).toEqual([expect.stringContaining(`down now: ${shortPeer(world.peers[1]!.id)}`)])
+})
+
+describe('a peer that has run a beta, and has returned to stable', () => {
+  const steps: Step[] = [
+    release({ channel: 'beta', migrates: true }),
+    { does: 'peer policy channel', channel: 'stable', at: 1, thenMs: 10_000 },
+    release({})
+  ]
+  const readEnding = (world: World, at = 0) =>
+    serviceTally(world.log, createController(world, at).rollOut(world.log.length), world.status(world.peers[at]!), [])
+
+  it.for([0, 1])('is counted and named at the end of a stable fix from peer %i', async at => {
+    const { world } = await after(['stable', 'beta'], steps)
+    const { id } = world.peers[1]!
+    const { end, shown } = readEnding(world, at)
+    expect(end).toMatchObject({
+      words: expect.stringContaining('committed at 1 of 2 live peers in stable') as unknown,
+      leftBehind: [id],
+      notes: [expect.stringMatching(`does not reach ${shortPeer(id)}.*--channel stable --reads 2`)]
+    })
+    expect(shown.peers.map(each => each.peer)).not.toContain(id)
+  })
+
+  it('is named while it is silent, and is not promised the fix', async () => {
+    const { world } = await after(['stable', 'beta'], [...steps, { does: 'leave', at: 1, thenMs }])
+    const { end } = readEnding(world)
+    expect(end).toMatchObject({ silent: 0, leftBehind: [world.peers[1]!.id] })
+    expect(end?.words).toContain('1 of 1 live peers')
+  })
+
+  it('is listed in the plan, the roll-out, the overview and the explanation', async () => {
+    const { world } = await after(['stable', 'beta'], steps)
+    const { id } = world.peers[1]!
+    expect((await planLastVersion(world)).peers).toContainEqual(expect.objectContaining({ peer: id, will: 'stay' }))
+    const control = createController(world, 0)
+    const summary = `Version 3 (stable) is committed at 1 of 2 peers, and does not reach ${shortPeer(id)}.`
+    expect(control.rollOut(3)).toMatchObject({
+      outcome: 'complete',
+      summary,
+      peers: [{ peer: id, state: 'stopped', detail: 'it has no upgrade path from version 2' }, { state: 'committed' }]
+    })
+    expect(control.overview().summary).toBe(summary)
+    const first = world.peers[0]!
+    expect(whyOf(stateOf(first), first.now, [], certificate, { peer: id, limit: 1 }).summary).toContain(
+      'no upgrade path to version 3'
+    )
+  })
+
+  it('gets the release that the ending advises, and is then no longer named', async () => {
+    const { world, author, first, take, running } = await after(['stable', 'beta'], steps)
+    await author.release(first, {}, { reads: [2] })
+    await take({ does: 'return', thenMs: 2 * thenMs })
+    expect(running()).toEqual([4, 4])
+    expect(readEnding(world).end).not.toHaveProperty('leftBehind')
+    expect(createController(world, 0).rollOut(3).summary).not.toContain('does not reach')
+  })
+
+  it('breaks no promise', async () => {
+    await new Storm({ seed: 3, peersCount: 2, isProgram: true, channels: ['stable', 'beta'], steps }).run()
+  })
+})
