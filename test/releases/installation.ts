@@ -14,6 +14,8 @@ export const clone = join(import.meta.dirname, '../..')
 
 const stops = new Map<string, () => Promise<unknown>>()
 const patienceMs = 240_000
+/** The main module of a release can import these. */
+const classFiles = ['tally.ts', 'courier.ts', 'courier-twin.ts']
 
 /** Stops all peers that any installation has started. */
 export async function stopPeers(): Promise<void> {
@@ -78,7 +80,8 @@ export class Installation {
   /** Like `start`, but resolves as soon as the peer answers commands. */
   async launch(peer: string, ticket?: string, options: readonly string[] = []): Promise<void> {
     const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json', ...options]
-    const child = spawn(join(this.#folder, 'bin/instar'), [...words, '--listen', '/ip4/127.0.0.1/tcp/0'], this.#options)
+    const listen = options.includes('--listen') ? [] : ['--listen', '/ip4/127.0.0.1/tcp/0']
+    const child = spawn(join(this.#folder, 'bin/instar'), [...words, ...listen], this.#options)
     child.stdin.on('error', () => undefined).end(ticket)
     const ended = once(child, 'close')
     stops.set(peer, () => (child.kill() ? ended : Promise.resolve()))
@@ -139,7 +142,7 @@ export class Installation {
     const project = join(this.home, `source-${version}`)
     await mkdir(project)
     await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
-    await copyFile(join(import.meta.dirname, 'tally.ts'), join(project, 'tally.ts'))
+    for (const name of classFiles) await copyFile(join(import.meta.dirname, name), join(project, name))
     await writeFile(join(project, 'package.json'), '{ "name": "tally", "type": "module" }')
     await writeFile(join(project, 'main.ts'), `${main}\nexport const version = ${version}\n`)
     return join(project, 'main.ts')

@@ -10,14 +10,17 @@ import { busybox, node, writeImage } from '../fixtures/images.js'
 import type { Installation } from './installation.js'
 import { atOnce, createNotes, notesFolder } from './notes.js'
 
+/** The path, the body and further headers of a request. */
+type Write = readonly [path: string, body: unknown, headers?: Readonly<Record<string, string>>]
+
 /** A service that counts its writes. */
 interface Service {
   /** Creates a network, and starts its first peer with these options. */
   create(by: Installation, peer: string, options?: readonly string[]): Promise<void>
   /** Publishes a patch, which all peers install at once. */
   patch(by: Installation, peer: string, version: number, ...words: readonly string[]): Promise<unknown>
-  /** The path and the body of a write. */
-  readonly write: readonly [path: string, body: unknown]
+  /** Returns a write. The port with this index has acknowledged `count` writes so far. */
+  write(portIndex: number, count: number): Write
   /** Reads the number of all writes so far from the answer to a write. */
   countIn(answer: unknown): unknown
 }
@@ -25,7 +28,7 @@ interface Service {
 export const tallyClass: Service = {
   create: (by, peer, options) => by.create(peer, undefined, options),
   patch: (by, peer, version, ...words) => by.release(peer, version, undefined, 'eager', ...words),
-  write: ['/add', [1]],
+  write: () => ['/add', [1]],
   countIn: answer => answer
 }
 
@@ -33,7 +36,7 @@ export const notesProgram: Service = {
   create: (by, peer, options) => createNotes(by, peer).then(() => by.start(peer, undefined, options)),
   patch: async (by, peer, version, ...words) =>
     by.sign(peer, 'release', await notesFolder(by, version), ...atOnce, '--no-wait', ...words),
-  write: ['/notes', { text: 'milk' }],
+  write: () => ['/notes', { text: 'milk' }],
   countIn: answer => (answer as { id: number }).id
 }
 
@@ -70,20 +73,57 @@ async function writeNotesImage(by: Installation, version: number): Promise<strin
   return `${folder}.tar`
 }
 
+/** Two services of a compose file. `web` passes each write to `store`, which appends a line to a file in its volume. */
+export const linesStack: Service = {
+  async create(by, peer, options) {
+    const program = ['--program', await writeLinesStack(by, 1)]
+    await by.run(peer, 'network', 'create', ...program, '--keys', 'keys', '--no-passphrase')
+    await by.start(peer, undefined, options)
+  },
+  patch: async (by, peer, version, ...words) =>
+    by.sign(peer, 'release', await writeLinesStack(by, version), ...atOnce, '--no-wait', ...words),
+  write: () => ['/cgi-bin/web', {}],
+  countIn: answer => answer
+}
+
+async function writeLinesStack({ home }: Installation, version: number): Promise<string> {
+  const script = (body: string) => `#!/bin/sh\nprintf 'content-type: application/json\\r\\n\\r\\n'\n${body}`
+  const files = {
+    'www/version': `${version}`,
+    'www/cgi-bin/web': script('cat > /dev/null; wget -qO- store/cgi-bin/store'),
+    'www/cgi-bin/store': script('echo milk >> /lines/all; wc -l < /lines/all')
+  }
+  const folder = join(home, `stack-${version}`)
+  await mkdir(folder)
+  const config = { Cmd: ['httpd', '-f', '-h', '/www'] }
+  await writeImage(join(folder, 'lines.tar'), { layers: [busybox(), files], config })
+  const shared = { image: './lines.tar', healthcheck: { test: ['CMD', 'wget', '-qO-', '127.0.0.1/version'] } }
+  const services = {
+    store: { ...shared, volumes: ['lines:/lines'] },
+    web: { ...shared, ports: ['80:80'], depends_on: ['store'] }
+  }
+  await writeFile(join(folder, 'compose.yaml'), JSON.stringify({ name: 'lines', services, volumes: { lines: {} } }))
+  return join(folder, 'compose.yaml')
+}
+
 /**
  * Keeps writing to each of these HTTP ports. Each answer must count exactly the writes that were acknowledged there, so a lost or a
  * repeated write fails. A caller repeats a request only while its peer restarts.
  *
- * @returns a function that waits for further acknowledged writes at each port, and rejects if any answer so far was wrong
+ * @returns a function that waits for further acknowledged writes at each port, and returns their counts. It rejects if any
+ * response so far was wrong
  */
-export function keepWriting(service: Service, ports: readonly number[]): () => Promise<void> {
+export function keepWriting(
+  service: Pick<Service, 'write' | 'countIn'>,
+  ports: readonly number[]
+): () => Promise<number[]> {
   const ended = new AbortController()
   onTestFinished(() => ended.abort())
   const counts = ports.map(() => 0)
   const callers = Promise.all(
     ports.map(async (port, i) => {
       while (!ended.signal.aborted) {
-        const answer = await write(service, port, ended.signal)
+        const answer = await write(service.write(i, counts[i]!), port, ended.signal)
         expect(service.countIn(answer), `the count at port ${port}`).toBe(counts[i]! + 1)
         counts[i]!++
         await pause(100)
@@ -96,11 +136,12 @@ export function keepWriting(service: Service, ports: readonly number[]): () => P
     const before = [...counts]
     const haveGoneOn = () => counts.every((count, i) => count > before[i]! + 2)
     await Promise.race([callers, vi.waitUntil(haveGoneOn, { timeout: 240_000, interval: 100 })])
+    return [...counts]
   }
 }
 
-async function write({ write: [path, body] }: Service, port: number, signal: AbortSignal): Promise<unknown> {
-  const headers = { 'content-type': 'application/json', 'idempotency-key': randomUUID() }
+async function write([path, body, more]: Write, port: number, signal: AbortSignal): Promise<unknown> {
+  const headers = { 'content-type': 'application/json', 'idempotency-key': randomUUID(), ...more }
   const request = { method: 'POST', headers, body: JSON.stringify(body) }
   for (;;) {
     // The port is closed while the peer restarts.
