@@ -20,6 +20,15 @@ export function hintFor(output: string, view: View): string | undefined {
   return undefined
 }
 
+/**
+ * Returns advice for the operator if crun could not enter a running container. The unit of Instar 0.4.0 forbids that, and an update leaves
+ * the unit as it is.
+ */
+export function hintForExec(output: string): string | undefined {
+  if (!/\bfail startup$/m.test(output)) return undefined
+  return "if the peer's systemd unit has RestrictNamespaces, install Instar 0.5.0 or newer by hand, and run `sudo instar peer start --install`"
+}
+
 /** Whether the machine has this path or its folder, and the sandbox does not. That excludes typos, and most paths of URLs. */
 function isWithheld(path: string, { read, hide, temporary }: View): boolean {
   const isCovered = (mount: string): boolean => hide.some(each => isInside(each, path) && isInside(mount, each))

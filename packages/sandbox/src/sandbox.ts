@@ -14,7 +14,7 @@ import { openWithoutLinks, thisMachine } from './machine.js'
 import type { Namespaces } from './namespaces.js'
 import { hintForImage } from './one-user/faked-root.js'
 import { toExecLaunch, toLaunch, toSandbox, toView } from './sandbox-arguments.js'
-import { hintFor } from './sandbox-hint.js'
+import { hintFor, hintForExec } from './sandbox-hint.js'
 import type { Sandbox, ServiceCommand } from './service-command.js'
 import {
   assertSpawned,
@@ -72,7 +72,7 @@ export async function findSandbox(
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
   if (sandbox === undefined)
     return followPlain(spawnDetached({ ...command, argv: inTerminal(command.argv, command.terminal) }, command.stdio))
-  if (command.inside !== undefined) return followPlain(spawnInside(command))
+  if (command.inside !== undefined) return { ...followPlain(spawnInside(command)), hintFor: hintForExec }
   return startSandbox(command, sandbox, startKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
 }
 
