@@ -346,7 +346,7 @@ export class Storm {
     })
     const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
     for (const peer of troubled) {
-      const { problemRecords: problems = [], versions, floor } = promises.status(peer)
+      const { problemRecords: problems, versions, floor } = promises.status(peer)
       const { version, phase, reason } =
         versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
       if (!problems.some(each => each.version !== undefined || ['hostDown', 'alone', 'diverged'].includes(each.code)))
