@@ -44,7 +44,7 @@ export default defineUpgrade({
   from: courier,
   to: posterClass,
   twin: {
-    map: ({ key, value }, { newState }) => newState.put(`v2/${String(key)}`, value),
+    map: ({ key, value }, { newState }) => newState.put(`v2/${key}`, value),
     future: FuturePoster,
     past: PastCourier
   }
