@@ -66,6 +66,18 @@ describe('damaged code that no other peer has', () => {
     expect(obstacleOf(world.log, world.status(first))?.error).toContain('the code of version 1 is damaged or missing')
   })
 
+  it('is named although another peer stays in the trial of a halted version', async () => {
+    const steps: Step[] = [
+      { does: 'return', thenMs },
+      { ...damage, at: 2 },
+      { ...release({ back: 'none' }, 3000), at: 1 },
+      { does: 'halt', thenMs },
+      release({ flaw: 'route', flawAt: 2, migrates: true, edit: 'delete' }, 40_000),
+      { does: 'halt --local' }
+    ]
+    await new Storm({ seed: 1303554684, peersCount: 3, isProgram: true, steps }).run()
+  })
+
   it('of the new release is named as such, and not as a lack of the machine', async () => {
     const { world, first, take } = await after(1, [release({ schedule: 'manual' })], false)
     world.damage(first, world.log[1]!.descriptor.classes[0]!.bundle)

@@ -91,13 +91,14 @@ export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | unde
   const others = pending.filter((_, i) => found[i] === undefined)
   const [first] = obstacles
   const stopsAll = obstacles.find(each => each.isLocal !== true)
-  if (stopsAll !== undefined || first === undefined || others.some(isBusy)) return stopsAll
+  if (stopsAll !== undefined || first === undefined || others.some(at => isBusy(status, at))) return stopsAll
   return others.length === 0 ? first : { ...first, patience: longPatience }
 }
 
-/** Whether a peer takes a step that ends by itself. A trial that has failed, is inconclusive or needs a person may last for ever. */
-function isBusy({ versions }: PeerProgress): boolean {
+/** Whether a peer takes a step that ends by itself. A trial that is halted, has failed, is inconclusive or needs a person may last for ever. */
+function isBusy(status: PeerStatus, { versions }: PeerProgress): boolean {
   return versions
+    .filter(({ version, phase }) => phase !== 'trial' || haltOf(status, version) === undefined)
     .filter(
       ({ hasFailed, doubt, needs, code }) => (hasFailed ?? doubt ?? needs) === undefined && code !== 'rollbackFailed'
     )
