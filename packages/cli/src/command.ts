@@ -1,5 +1,5 @@
 import { InstarError } from '@instar/core'
-import { Command as Commander, Help, Option } from 'commander'
+import { Command as Commander, type ErrorOptions, Help, Option } from 'commander'
 import { type Io, keysDefault, keysDirectoryOf } from './io.js'
 import { parseDuration } from './options/values.js'
 import { createOutput } from './output/output.js'
@@ -11,6 +11,8 @@ export class Command extends Commander {
   defaultTimeout = '30s'
   /** The global options that this command has no use for. */
   unusedGlobals: readonly string[] = []
+  /** Advice for subcommands that do not exist, but that users are likely to try. */
+  hints: ReadonlyMap<string, string> = new Map()
   readonly #checks: Array<() => void> = []
   #hasKeys = false
 
@@ -21,6 +23,13 @@ export class Command extends Commander {
 
   override createCommand(name?: string): Command {
     return new Command(this.io, name)
+  }
+
+  /** For an unknown subcommand that has a hint, prints the hint instead of Commander's guess by spelling. */
+  override error(message: string, options?: ErrorOptions): never {
+    const [name = ''] = this.args
+    const hint = options?.code === 'commander.unknownCommand' ? this.hints.get(name) : undefined
+    return super.error(hint === undefined ? message : `error: unknown command '${name}'. ${hint}`, options)
   }
 
   /** Adds an option that takes a duration such as `10s`. The command gets the value in milliseconds. */

@@ -134,6 +134,23 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
   }
 }
 
+/** Commands that users know from other tools, each with the way to do the same in Instar. */
+const hints: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    publish: 'To publish a new version, use instar release; for a signed proposal, use instar proposal publish.',
+    deploy: 'To roll out a new version, use instar release.',
+    update: 'To roll out a new version, use instar release; to update Instar itself, add --instar.',
+    rollback:
+      'To take the newest release back at every peer, use instar revert; to roll back a trial at this peer only, use instar halt --local <version>.',
+    init: 'To create a network, use instar network create; for an example project, use instar upgrade new <folder>.',
+    start: 'To start a peer, use instar peer start; for a new peer, use instar join.',
+    stop: 'To stop the local peer, use instar peer stop; to stop a roll-out, use instar halt <version>.',
+    build: 'To build a version without publishing it, use instar upgrade build.',
+    check: 'To test an upgrade, use instar upgrade check; to check a peer, use instar status --check.',
+    config: 'To list or set the configuration of the service, use instar service config.'
+  })
+)
+
 const { version } = createRequire(import.meta.url)('../package.json') as { version: string }
 
 /**
@@ -173,6 +190,7 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
     .addHelpText('afterAll', ({ command }) =>
       command instanceof Command && command.commands.length === 0 ? globalsHelp(command) : ''
     )
+  program.hints = hints
   program.on('option:completion', (shell: string) => {
     io.out(completionScripts.get(shell) ?? program.error('error: the shell must be bash, zsh or fish'))
     throw new CommanderError(0, 'instar.completion', shell)

@@ -3,6 +3,7 @@ import { createIo } from '../src/output/output.js'
 import { commandsOf, helpOf, pathOf, toDocsPage } from '../src/docs-page.js'
 import type { ProcessIo } from '../src/io.js'
 import { createProgram } from '../src/program.js'
+import { runCaptured } from '../src/run.js'
 
 const noTerminal: ProcessIo = {
   out: () => {},
@@ -42,6 +43,25 @@ describe('help', () => {
   it('contains an example for every command', () => {
     for (const command of commands.filter(each => each.commands.length === 0))
       expect(helpOf(command), pathOf(command)).toMatch(/Examples?:\n {2}\$ instar /)
+  })
+})
+
+describe('an unknown command', () => {
+  it.each([
+    ['publish ./counter.ts --yes', /^error: unknown command 'publish'\. .*instar release; .*instar proposal publish/],
+    ['deploy', /instar release/],
+    ['rollback', /instar revert/],
+    ['--data one start', /instar peer start/],
+    ['init', /instar network create/]
+  ])('such as instar %s names the right command', async (line, hint) => {
+    const { code, out, err } = await runCaptured(line.split(' '))
+    expect([code, out]).toEqual([2, ''])
+    expect(err).toMatch(hint)
+  })
+
+  it('gets a guess by spelling if it has no hint', async () => {
+    expect((await runCaptured(['relaese'])).err).toContain('Did you mean release?')
+    expect((await runCaptured(['keys', 'publish'])).err).not.toContain('instar release')
   })
 })
 
