@@ -43,7 +43,7 @@ export async function startHome(lab: Lab, kind: RouterKind, relays = 1) {
 
 /** Creates a ticket with an invitation. `addresses` replaces its addresses. */
 export async function invite(at: LocalPeer, addresses?: readonly string[]): Promise<string> {
-  const ticket = parseTicket(await instarAt(at, 'ticket', '--keys', network.keysDirectory))
+  const ticket = parseTicket(await instarAt(at, 'invite', '--keys', network.keysDirectory))
   return encodeTicket({ ...ticket, addresses: addresses ?? ticket.addresses })
 }
 

@@ -115,6 +115,7 @@ const rows: readonly Row[] = [
   { line: 'open', effect: prints(/http:/) },
   { line: 'network show', effect: prints(/Genesis/) },
   { line: 'ticket --json', effect: prints(/^\{"ticket":"[^"]+"\}/), refuses: ['--expires 1d', '--trust-clock'] },
+  { line: 'invite --json', effect: prints(/^\{"ticket":"[^"]+","serial"/) },
   { line: 'call add 5', effect: prints(/v1 at/), refuses: [`${data} --ticket x`] },
   { line: 'peer uninstall', effect: prints(/nothing was removed/), refuses: [timeout] },
   { line: 'peer gc --json', effect: prints(/"dryRun":false/), refuses: [timeout] },
@@ -229,7 +230,7 @@ test("the table has a row for every command but those that need a program or a c
   ])
 })
 
-test('every command takes --keys, --yes and --dry-run in the same way, but a ticket needs --keys for an invitation', () => {
+test('every command takes --keys, --yes and --dry-run in the same way, but instar ticket never uses a default keystore', () => {
   const unlike = (flag: string, pattern: RegExp) =>
     commands
       .filter(({ options }) => options.some(each => each.long === flag && !pattern.test(each.flags + each.description)))

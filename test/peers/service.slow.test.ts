@@ -41,7 +41,7 @@ beforeAll(async () => {
   forwarder.to(portOf(behind.addresses[1]!))
   service = new LocalPeer('service', join(network.directory, 'service'), async () => {
     const invited = await runInstar([
-      'ticket',
+      'invite',
       '--data',
       behind.dataDirectory,
       '--keys',

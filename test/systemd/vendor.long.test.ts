@@ -124,7 +124,7 @@ async function install({ vendor, first, second }: Servers): Promise<void> {
   const [packages = '', unpackToo = '', asking = '', unattended = ''] = ofCustomer
   for (const each of [first, second]) await each.sh(`${packages}; umask 077; ${unpackToo}`)
   const joined = await first.type(asking, [
-    ['Ticket: ', ticket],
+    ['Invitation or ticket: ', ticket],
     ['[y/N]', 'y'],
     ['ADMIN_PASSWORD: ', password]
   ])

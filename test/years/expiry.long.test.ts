@@ -14,7 +14,7 @@ test(
   async () => {
     const calendar = await Calendar.create()
     const { first, network } = calendar
-    const ticket = await calendar.sign('ticket')
+    const ticket = await calendar.sign('invite')
     const [second, third] = [await calendar.join('second', ticket), await calendar.join('third', ticket)]
     await calendar.goTo(100)
     for (const peer of network.peers)
@@ -49,7 +49,7 @@ test(
   async () => {
     const calendar = await Calendar.create()
     const { first, clock } = calendar
-    const guest = await calendar.join('guest', await calendar.sign('ticket', '--member-for', '400d'))
+    const guest = await calendar.join('guest', await calendar.sign('invite', '--member-for', '400d'))
     await calendar.propose('service', 'token', 'create', 'visitor', '--expires', '20d')
     const dueOn = async (day: number) => {
       await clock.setDays(day)

@@ -12,7 +12,7 @@ test(
   async () => {
     const calendar = await Calendar.create()
     const { first, network } = calendar
-    const ticket = await calendar.sign('ticket')
+    const ticket = await calendar.sign('invite')
     const [second, away] = [await calendar.join('second', ticket), await calendar.join('away', ticket)]
     const increments = new Map(network.peers.map(peer => [peer, 0]))
     const renewalDays: number[] = []

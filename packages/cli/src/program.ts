@@ -32,8 +32,12 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
         async () => (await import('./commands/peer-upgrade.js')).addPeerUpgradeCommands
       ]
     },
+    invite: {
+      summary: 'print a secret invitation with which new peers become members',
+      command: async () => (await import('./commands/ticket.js')).addInvite
+    },
     ticket: {
-      summary: 'print a ticket that lets another peer join',
+      summary: "print a public ticket with the network's id and addresses",
       command: async () => (await import('./commands/ticket.js')).addTicket
     },
     join: {

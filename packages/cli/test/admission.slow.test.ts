@@ -20,6 +20,7 @@ import {
 } from '@instar/signer'
 import { createPeerIds, memoryLedger } from '../../signer/test/network-kit.js'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { runCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
 import { objectsOf } from './instar.js'
@@ -105,7 +106,7 @@ describe('a new network', () => {
     const create = ['network', 'create', '--no-passphrase', '--data', 'several', '--keys', 'several-keys']
     const { out } = await instarHere(folder, [...create, '--class', './counter.ts', '--class', intSet])
     for (const name of ['counter', 'IntSet'])
-      expect(out).toContain(`instar ticket --data several --keys several-keys --class ${name} | instar join - --data`)
+      expect(out).toContain(`instar invite --data several --keys several-keys --class ${name} | instar join - --data`)
     const seed = await readGenesisSeed(join(folder, 'several'))
     expect([...seed!.certificates.keys()]).toEqual(['counter', 'IntSet'])
   })
@@ -325,10 +326,12 @@ describe('the admission document', () => {
   })
 })
 
-describe('a ticket', () => {
-  it('contains an invitation with --keys, and is printed with a warning', async () => {
-    const { code, printed, last } = await run('ticket', '--expires', '1d')
+describe('an invitation', () => {
+  it.each(['invite', 'ticket'])('is printed by instar %s --keys, with a warning', async command => {
+    const { code, printed, last } = await run(command, '--expires', '1d')
     expect(code).toBe(0)
+    expect(Object.keys(last!)).toEqual(['ticket', 'serial', 'expires'])
+    expect(printed.includes('Use instar invite')).toBe(command === 'ticket')
     expect(printed).toContain(`To revoke it: instar member revoke ${String(last!['serial'])}`)
     const { invitation, network } = parseTicket(String(last!['ticket']))
     expect(parseInvitation(Buffer.from(invitation!.document, 'base64'), network)).toMatchObject({
@@ -337,10 +340,17 @@ describe('a ticket', () => {
     })
   })
 
-  it('contains no invitation without --keys, and then allows no --group', async () => {
-    const { out } = await instarHere(folder, ['ticket', '--data', 'one'])
-    expect(parseTicket(out).invitation).toBeUndefined()
-    expect(await instarHere(folder, ['ticket', '--data', 'one', '--group', 'north'])).toMatchObject({ code: 2 })
+  it('is signed with the keys of INSTAR_KEYS by instar invite, but never by instar ticket', async () => {
+    const print = (command: string) =>
+      runCaptured([command, '--data', 'one'], { cwd: folder, env: { INSTAR_KEYS: 'keys' } })
+    expect(parseTicket((await print('invite')).out).invitation).toBeDefined()
+    expect(parseTicket((await print('ticket')).out).invitation).toBeUndefined()
+  })
+
+  it('has options that instar ticket refuses', async () => {
+    const { code, err } = await instarHere(folder, ['ticket', '--data', 'one', '--group', 'north'])
+    expect(code).toBe(2)
+    expect(err).toContain('see instar invite')
   })
 
   it('stays revoked after its memberships have ended, so that no renewal admits its peers again', async () => {
@@ -352,8 +362,8 @@ describe('a ticket', () => {
     expect(admissionOf(await trusted()).revoked).toContain(serial)
   })
 
-  it('can be revoked by the serial of its invitation', async () => {
-    const { last } = await run('ticket')
+  it('can be revoked by its serial', async () => {
+    const { last } = await run('invite')
     expect(await run('member', 'revoke', String(last!['serial']), '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect(admissionOf(await trusted()).revoked.has(String(last!['serial']))).toBe(true)
   })

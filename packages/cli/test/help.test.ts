@@ -23,10 +23,10 @@ const noTerminal: ProcessIo = {
 const commands = commandsOf(await createProgram(createIo(noTerminal)))
 
 describe('help', () => {
-  it('fits one screen, with at most 22 entries', () => {
+  it('fits one screen, with at most 23 entries', () => {
     const lines = helpOf(commands[0]!).trimEnd().split('\n')
-    expect(commands[0]!.commands.length).toBeLessThanOrEqual(22)
-    expect(lines.length).toBeLessThanOrEqual(43)
+    expect(commands[0]!.commands.length).toBeLessThanOrEqual(23)
+    expect(lines.length).toBeLessThanOrEqual(44)
     expect(lines.filter(line => line.length > 90)).toEqual([])
   })
 
@@ -38,6 +38,12 @@ describe('help', () => {
     expect(usual.length - 2).toBeLessThanOrEqual(12)
     const all = command.options.filter(each => !each.hidden).map(each => each.long!)
     expect(new Set(flagsIn(helpOf(command)))).toEqual(new Set([...all, '--help']))
+  })
+
+  it('of ticket hides the options of an invitation, which invite shows', () => {
+    const flagsOf = (name: string) => helpOf(commands.find(each => each.name() === name)!).match(/(?<=^ {2})--[\w-]+/gm)
+    expect(flagsOf('ticket')).toEqual(['--channel'])
+    expect(flagsOf('invite')).toEqual(expect.arrayContaining(['--keys', '--channel', '--expires', '--member-for']))
   })
 
   it('contains an example for every command', () => {

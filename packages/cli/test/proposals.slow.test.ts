@@ -106,7 +106,7 @@ describe('a wrong clock', () => {
   const commands = [
     ['halt', [...halt, '--yes']],
     ['network renew', ['network', 'renew', '--keys', 'own']],
-    ['ticket', ['ticket', '--class', 'Set', '--keys', 'own']]
+    ['invite', ['invite', '--class', 'Set', '--keys', 'own']]
   ] as const
 
   it.each(commands)('prevents instar %s from signing, unless --trust-clock is given', async (_, words) => {

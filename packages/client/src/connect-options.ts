@@ -44,7 +44,10 @@ export const defaultTimeouts: ClientTimeouts = { connectMs: 10_000, callMs: 10_0
 export function whereTo({ ticket, network, addresses }: ConnectOptions): Ticket {
   if (ticket !== undefined) return parseTicket(ticket)
   if (network === undefined || addresses === undefined || addresses.length === 0) {
-    throw new InstarError('BadInput', 'A client needs a ticket, or a network id and at least one address.')
+    throw new InstarError(
+      'BadInput',
+      'A client needs a connection string or a ticket in the option `ticket`, or a network id and at least one address.'
+    )
   }
   return { network, addresses }
 }

@@ -10,7 +10,7 @@ export const errorCodes = [
   'BadConfig',
   /** An argument, option or file is invalid. @fix Correct it as the message says. */
   'BadInput',
-  /** The ticket is incomplete or mistyped. @fix Copy the whole line that `instar ticket` prints. */
+  /** A ticket, invitation or connection string is incomplete or mistyped. @fix Copy the whole line again. */
   'BadTicket',
   /** A data directory, ticket, state or peer belongs to another network. @fix Check the ticket, and use one directory for each network. */
   'WrongNetwork',

@@ -185,7 +185,7 @@ export class LocalNetwork {
   }
 
   async #invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
-    return parseTicket((await instar(['ticket', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
+    return parseTicket((await instar(['invite', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
   }
 }
 

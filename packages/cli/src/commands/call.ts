@@ -54,7 +54,7 @@ export function addCall(program: Command): void {
     )
     .option(
       '--peer <peer>',
-      'the name or id of the peer to call (default: the local peer or that of the ticket; with --class, any peer of that class)'
+      'the name or id of the peer to call (default: the local peer, or the peer that --ticket names; with --class, any peer of that class)'
     )
     .option(
       '--at-version <version>',
@@ -62,7 +62,10 @@ export function addCall(program: Command): void {
       parseVersion
     )
     .option('--class <name>', 'call any reachable peer that runs this class')
-    .option('--ticket <file>', 'call without a local peer, with the ticket in this file; - reads standard input')
+    .option(
+      '--ticket <file>',
+      'call without a local peer, with the connection string or ticket in this file; - reads standard input'
+    )
     .option(
       '--watch',
       'print one line for each new result of a query, until Ctrl-C; --timeout limits only the wait for the first'
@@ -180,11 +183,11 @@ async function askAsClient<T>(file: string, options: Options, io: Io, request: R
 }
 
 async function readTicket(file: string, io: Io): Promise<string> {
-  if (file === '-') return io.canAsk ? io.askSecret('Ticket: ') : io.readLine()
+  if (file === '-') return io.canAsk ? io.askSecret('Connection string or ticket: ') : io.readLine()
   if (/^instar[1_][\w-]{43}/.test(file))
     throw new InstarError(
       'BadInput',
-      'Other users of this machine can read command lines: give --ticket a file with the ticket, or - for standard input.'
+      'Other users of this machine can read command lines: give --ticket a file with the connection string, or - for standard input.'
     )
   return (await readInputFile(resolve(io.cwd, file))).toString()
 }
@@ -203,7 +206,10 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
     // If this peer cannot be reached, the next one may fit.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
     if (hello?.class === noClass && isOwn)
-      throw new InstarError('BadInput', "The ticket's peer has no service: choose another with --peer or --class.")
+      throw new InstarError(
+        'BadInput',
+        'The peer that --ticket names has no service: choose another with --peer or --class.'
+      )
     if (hello !== undefined && (options.class ?? hello.class) === hello.class) return { peer, running: hello.running }
   }
   const known = client
@@ -211,7 +217,7 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
     .filter(({ isMember }) => isMember)
     .map(({ peer }) => shortPeer(peer))
   const what = isOwn
-    ? "The ticket's peer cannot be reached: try again, or choose another with --peer"
+    ? 'The peer that --ticket names cannot be reached: try again, or choose another with --peer'
     : 'No reachable peer fits --peer and --class'
   throw new InstarError('Unreachable', `${what}. A client knows peers only by their ids: ${known.join(', ')}.`)
 }

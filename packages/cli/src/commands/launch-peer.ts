@@ -138,7 +138,7 @@ async function introduce(local: Peer, client: ControlClient, dataDirectory: stri
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
-    `         (no secret; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
+    `         (not secret; to admit new peers: instar invite --data ${dataDirectory} --keys <dir>)`,
     usesJournal(output)
       ? []
       : [

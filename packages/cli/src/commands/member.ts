@@ -81,7 +81,7 @@ function addRevoke(member: Command): void {
       if (options.undo === true) {
         await changeAdmission(trusted => undone(named, admissionOf(trusted)), options, io)
         if (named.peers.length > 0)
-          io.line('A ticket stays revoked. A peer that joined with one needs instar member admit.')
+          io.line('An invitation stays revoked. To readmit a peer that joined with it, run instar member admit.')
         return
       }
       const change = revoked(named, status, io)
@@ -176,7 +176,7 @@ function revoked({ serials, peers }: Named, status: PeerStatus, output: Output):
   const shared = new Set(invitations.filter(each => !named.has(each) && guests.has(each)))
   for (const invitation of shared)
     output.line(
-      `The ticket of a revoked peer can still admit new peers, because ${namePeers(guestsOf(invitation))} joined with it too. Admit those peers by name (instar member admit --all), then revoke the ticket (instar member revoke ${invitation}).`
+      `The invitation of a revoked peer can still admit new peers. It was not revoked, because ${namePeers(guestsOf(invitation))} joined with it too. Admit those peers by name (instar member admit --all), then revoke the invitation (instar member revoke ${invitation}).`
     )
   const revoke = [...serials, ...invitations.filter(each => !shared.has(each))]
   return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }

@@ -57,7 +57,7 @@ export function addNetworkCreate(network: Command): void {
     )
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted as a support member; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted as a support member; admit other peers with instar invite or instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option(
       '--class <[name=]module>',
@@ -265,7 +265,7 @@ function nextCommands(
 ): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
-  const joinCommand = (of: string) => `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
+  const joinCommand = (of: string) => `instar invite --data ${at} --keys ${keys}${of} | instar join -`
   return [
     'Start its first peer:',
     `  instar peer start --data ${at}${isWithoutService ? '' : `${named[0] ?? ''}${program === undefined ? allow : ''}`}`,

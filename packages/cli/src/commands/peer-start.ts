@@ -62,12 +62,12 @@ export function addJoin(program: Command): void {
   const command = program
     .command('join')
     .argument(
-      '[ticket]',
-      'a ticket from any peer of the network (see instar ticket), or - to read it from standard input',
+      '[invitation]',
+      '- reads an invitation (see instar invite) or a ticket (see instar ticket) from standard input; only a ticket may be given here directly',
       '-'
     )
     .description(
-      "Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer also becomes a member. A ticket with an invitation is a secret, so you must pass it on standard input.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and gives the folders of --adopt to the peer's user. You can repeat it, which restarts the peer. instar peer uninstall undoes it."
+      "Starts a new peer that joins a network. With an invitation, the peer becomes a member. An invitation is secret, so you must pass it on standard input. With a ticket, the peer becomes a member only after instar member admit. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and gives the folders of --adopt to the peer's user. You can repeat it, which restarts the peer. instar peer uninstall undoes it."
     )
   addAdoptOptions(command).option(
     '--at-version <number>',
@@ -76,14 +76,14 @@ export function addJoin(program: Command): void {
   )
   command.option(
     '--channel <name>',
-    'the channel whose releases the peer installs (default: that of the ticket, or stable)',
+    'the channel whose releases the peer installs (default: the channel in the invitation or ticket, or stable)',
     parseChannel
   )
   addSettings(command)
     .onlyWith('--adopt', ['--copy', '--at-version'])
     .examples(
-      'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
-      'instar join --install --allow-programs --file production.env < ticket.txt'
+      'instar invite --data ./one --keys ./keys | instar join - --data ./two',
+      'instar join --install --allow-programs --file production.env < invitation.txt'
     )
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
       // Several messages advise a new ticket for an existing peer. For root, that may be the installed one.
@@ -146,9 +146,9 @@ async function ticketOf(argument: string, { file }: Options, io: Io): Promise<st
     if (!io.canAsk && (file === '-' || file === '/dev/stdin'))
       throw new InstarError(
         'BadInput',
-        `The ticket and --file ${file} cannot both come from standard input: name a file with the values, as in --file values.env < ticket.txt`
+        `The invitation and --file ${file} cannot both come from standard input: name a file with the values, as in --file values.env < invitation.txt`
       )
-    const ticket = await (io.canAsk ? io.askSecret('Ticket: ') : io.readLine())
+    const ticket = await (io.canAsk ? io.askSecret('Invitation or ticket: ') : io.readLine())
     parseTicket(ticket)
     return ticket
   }
@@ -156,7 +156,7 @@ async function ticketOf(argument: string, { file }: Options, io: Io): Promise<st
   if (parseTicket(argument).invitation !== undefined)
     throw new InstarError(
       'BadInput',
-      'This ticket contains a secret invitation, and other users of this machine can read command lines. Pass it on standard input: instar join - < ticket.txt'
+      'An invitation is secret, and other users of this machine can read command lines. Pass it on standard input: instar join - < invitation.txt'
     )
   return argument
 }

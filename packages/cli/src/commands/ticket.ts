@@ -10,8 +10,7 @@ import { localClass } from '../signing/certificates.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
 
-interface Options extends Omit<KeystoreOptions, 'keys'> {
-  readonly keys?: string
+interface InviteOptions extends KeystoreOptions {
   readonly channel?: string
   readonly class?: string
   readonly group?: readonly string[]
@@ -19,14 +18,49 @@ interface Options extends Omit<KeystoreOptions, 'keys'> {
   readonly memberFor?: number
 }
 
+/** The options that only an invitation has, besides `--keys`. */
+const invitationFlags = ['--class', '--group', '--expires', '--member-for', ...keystoreFlags]
+
+export function addInvite(program: Command): void {
+  const command = program
+    .command('invite')
+    .description(
+      'Prints an invitation for instar join. A peer that joins with the invitation becomes a member. Keep the invitation secret: its holder can add any number of members until it expires, and they stay members afterwards. To revoke the invitation, run instar member revoke <serial>. That also revokes all peers that have joined with it, unless you run instar member admit --all beforehand. The invitation includes the network id and the addresses that instar ticket prints. For a client, use instar service token create --ticket.'
+    )
+    .keys('the keystore with an admission key')
+  addInvitationOptions(command)
+    .examples(
+      'instar invite --data ./one --keys ./keys | instar join - --data ./two',
+      'instar invite --expires 1d > invitation.txt'
+    )
+    .run(printInvitation)
+}
+
 export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and, unless the network is private, of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. These peers stay members after the ticket has expired. Revoking the invitation with instar member revoke <serial> excludes them all, unless you run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
+      'Prints a ticket, which contains the network id and the addresses of this peer and, unless the network is private, of up to three others. A ticket is not secret, and admits no peer. Use it for instar release --ticket, or for instar join if the peer is already a member or you will admit it with instar member admit. To let new peers join as members, use instar invite. For a client, use instar service token create --ticket.'
     )
-    // INSTAR_KEYS must not turn a public ticket into a secret.
-    .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore; has no default')
+    // Older scripts get an invitation with this option. It has no default, because INSTAR_KEYS must not turn a ticket into a secret.
+    .option('--keys <dir>', 'print an invitation, as instar invite does')
+  addInvitationOptions(command)
+    .examples('instar ticket --data ./one')
+    .run(async (io, options: Omit<InviteOptions, 'keys'> & { readonly keys?: string }) => {
+      const { keys } = options
+      if (keys !== undefined) {
+        io.err('Note: with --keys, this command prints a secret invitation. Use instar invite for that.')
+        return printInvitation(io, { ...options, keys })
+      }
+      command.refuse(invitationFlags, 'on a ticket, only on an invitation (see instar invite)')
+      const ticket = await withPeer(options, io, client => readTicket(client, options.channel))
+      io.result({ ticket }, () => ticket)
+    })
+  for (const option of command.options) option.hideHelp(['--keys', ...invitationFlags].includes(option.long ?? ''))
+}
+
+function addInvitationOptions(command: Command): Command {
+  command
     .option(
       '--channel <name>',
       'the channel that new peers follow; their operators cannot choose another one',
@@ -37,39 +71,34 @@ export function addTicket(program: Command): void {
       'the class that invited peers run, or "none" (default: the class of the local peer, or the only one)'
     )
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
-    .duration('--expires <duration>', 'how long the ticket admits new peers; at most 90d', '30d')
+    .duration('--expires <duration>', 'how long the invitation admits new peers; at most 90d', '30d')
     .option(
       '--member-for <duration>',
       'how long invited peers are members (default: until they are revoked)',
       parseDuration
     )
-    .onlyWith('--keys', ['--class', '--group', '--expires', '--member-for', ...keystoreFlags])
-    .examples(
-      'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
-      'instar ticket --data ./one --keys ./keys --expires 1d'
+  return addKeystoreOptions(command)
+}
+
+async function readTicket(client: ControlClient, channel: string | undefined): Promise<string> {
+  return encodeTicket({ ...parseTicket(await client.ticket()), channel })
+}
+
+async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
+  await withPeer(options, io, async client => {
+    const ticket = await readTicket(client, options.channel)
+    const { invitation, serial, expiresMs } = await invite(client, ticket, options, io)
+    const whole = encodeTicket({ ...parseTicket(ticket), invitation })
+    const expires = new Date(expiresMs).toISOString()
+    io.err(
+      `Keep this invitation secret: until ${expires}, anyone who has it can add members to the network. To revoke it: instar member revoke ${serial}`
     )
-    .run(async (io, options: Options) => {
-      const { keys } = options
-      await withPeer(options, io, async client => {
-        const ticket = encodeTicket({ ...parseTicket(await client.ticket()), channel: options.channel })
-        if (keys === undefined) {
-          io.result({ ticket }, () => ticket)
-          return
-        }
-        const { invitation, serial, expiresMs } = await invite(client, ticket, { ...options, keys }, io)
-        const whole = encodeTicket({ ...parseTicket(ticket), invitation })
-        const expires = new Date(expiresMs).toISOString()
-        io.err(
-          `Keep this ticket secret: until ${expires}, anyone who has it can start peers that are admitted automatically. To revoke it: instar member revoke ${serial}`
-        )
-        io.result({ ticket: whole, serial, expires }, () => whole)
-      })
-    })
-  addKeystoreOptions(command)
+    io.result({ ticket: whole, serial, expires }, () => whole)
+  })
 }
 
 /** Signs an invitation for a ticket. The members that the ticket names are its witnesses. @throws InstarError BadInput, KeyNotAuthorized */
-async function invite(client: ControlClient, ticket: string, options: Options & { readonly keys: string }, io: Io) {
+async function invite(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {
   const { createInvitation } = await import('@instar/signer')
   const { group = [], memberFor: memberMs = Infinity } = options
   const status = await client.wholeStatus()

@@ -46,7 +46,10 @@ function addTokenCreate(token: Command): void {
     .option('--method <name>', 'allow this method; may be repeated', collect)
     .option('--class <name>', 'allow calls to this class only (default: any class)')
     .option('--expires <duration>', 'how long the token is valid (default: two years)', parseDuration)
-    .option('--ticket', 'print a ticket that contains the secret, for @instar/client and instar call')
+    .option(
+      '--ticket',
+      'print a connection string, which contains the secret and a ticket, for @instar/client and instar call'
+    )
     .examples(
       'instar service token create reader --scope read --keys ./keys',
       'instar service token create shop --method order --expires 30d --ticket --keys ./keys > shop.ticket'

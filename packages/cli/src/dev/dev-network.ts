@@ -222,9 +222,9 @@ export class DevNetwork {
 
   async #invite(className: string): Promise<string> {
     const places = ['--data', this.#first().dataDirectory, '--keys', join(this.#init.directory, 'keys')]
-    const { code, out, err } = await runInstar(['ticket', ...places, '--class', className])
+    const { code, out, err } = await runInstar(['invite', ...places, '--class', className])
     this.#init.signal.throwIfAborted()
-    if (code !== 0) throw new Error(`of ${className} got no ticket: ${err}`)
+    if (code !== 0) throw new Error(`of ${className} got no invitation: ${err}`)
     return out
   }
 

@@ -82,22 +82,28 @@ export function parseTicket(text: string): Ticket {
   if (!trimmed.startsWith(prefix)) {
     throw new InstarError(
       'BadTicket',
-      `A ticket begins with "${prefix}": copy the whole line that the other peer printed.`
+      `An invitation, ticket or connection string begins with "${prefix}": copy the whole line that the command printed.`
     )
   }
   if (trimmed.length > ticketCharactersMax)
-    throw new InstarError('BadTicket', 'This text is too long for a ticket: copy only the ticket.')
+    throw new InstarError(
+      'BadTicket',
+      'This text is too long for an invitation, ticket or connection string: copy only that line.'
+    )
   const bytes = fromBase58(trimmed.slice(prefix.length))
   const body = bytes.subarray(0, -checksumBytes)
   if (bytes.byteLength <= checksumBytes || !equals(checksumOf(body), bytes.subarray(-checksumBytes))) {
-    throw new InstarError('BadTicket', 'The ticket is damaged (its checksum is wrong): copy the whole ticket again.')
+    throw new InstarError(
+      'BadTicket',
+      'The invitation, ticket or connection string is damaged (its checksum is wrong): copy the whole line again.'
+    )
   }
   const json = parseBoundedJson(body, { bytesMax: ticketCharactersMax, depthMax: 3, itemsMax: 64 })
   const parsed = ticketSchema.safeParse(json.verdict === 'accept' ? json.value : undefined)
   if (!parsed.success) {
     throw new InstarError(
       'BadTicket',
-      `The ticket has an unknown format: ${oneLine(parsed.error)}. If a newer release has printed it, update Instar.`
+      `The invitation, ticket or connection string has an unknown format: ${oneLine(parsed.error)}. If a newer release has printed it, update Instar.`
     )
   }
   return parsed.data
@@ -111,9 +117,13 @@ function fromBase58(text: string): Uint8Array {
   try {
     return fromString(text, 'base58btc')
   } catch (thrown) {
-    throw new InstarError('BadTicket', 'The ticket contains an invalid character: copy it again.', {
-      cause: thrown
-    })
+    throw new InstarError(
+      'BadTicket',
+      'The invitation, ticket or connection string contains an invalid character: copy it again.',
+      {
+        cause: thrown
+      }
+    )
   }
 }
 

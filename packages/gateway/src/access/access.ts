@@ -146,7 +146,7 @@ export class Access {
     if (role === 'client')
       return lasting(
         this.#refusal(
-          'Only members and clients with a token may call this peer: ask for a ticket from `instar service token create <name> --ticket`.'
+          'Only members and clients with a token may call this peer: ask for a connection string from `instar service token create <name> --ticket`.'
         )
       )
     const reason =

@@ -143,7 +143,7 @@ function bearerOf({ secret }: BearerInvitation): Signer {
 }
 
 function badInvitation(flaw: string): InstarError {
-  return new InstarError('BadTicket', `The invitation in the ticket cannot be used: ${flaw}. Ask for a new one.`)
+  return new InstarError('BadTicket', `The invitation cannot be used: ${flaw}. Ask for a new one.`)
 }
 
 function partsOf(bytes: Uint8Array, network: string): CertificateParts {

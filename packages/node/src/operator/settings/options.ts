@@ -94,7 +94,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (known !== undefined && ticket !== undefined && known !== ticket.network) {
     throw new InstarError(
       'WrongNetwork',
-      `The data directory ${options.dataDirectory} belongs to network ${known.slice(0, 16)}…, the ticket to ${ticket.network.slice(0, 16)}…: use another directory for another network.`,
+      `The data directory ${options.dataDirectory} belongs to network ${known.slice(0, 16)}…, but the invitation or ticket belongs to ${ticket.network.slice(0, 16)}…: use another directory for another network.`,
       { detail: { stored: known, asked: ticket.network } }
     )
   }
@@ -102,7 +102,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (network === undefined) {
     throw new InstarError(
       'BadInput',
-      `${options.dataDirectory} holds no peer yet: join a network with a ticket, or create one with \`instar network create\`.`
+      `${options.dataDirectory} holds no peer yet: join a network with \`instar join\`, or create one with \`instar network create\`.`
     )
   }
   const invited = ticket?.invitation === undefined ? undefined : readInvitation(ticket.invitation, network)
@@ -110,7 +110,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (options.className !== undefined && invitedTo !== undefined && options.className !== invitedTo)
     throw new InstarError(
       'BadTicket',
-      `The ticket is for class ${invitedTo}, not for ${options.className}: ask for another ticket (instar ticket --class ${options.className} --keys <dir>).`
+      `The invitation is for class ${invitedTo}, not for ${options.className}: ask for another invitation (instar invite --class ${options.className}).`
     )
   const className = options.className ?? stored?.className ?? invitedTo
   const { name, labels } = settleNames(options, stored)
@@ -187,7 +187,7 @@ function assertNoService({ http, tcp, groups = [] }: StoredConfig): void {
 export function fixedChannelError(channel: string): InstarError {
   return new InstarError(
     'BadInput',
-    `The ticket of this peer has fixed the channel ${channel}: ask for a ticket with another channel, and run instar join with it.`
+    `This peer has joined with an invitation or ticket that fixes its channel to ${channel}: ask for one with another channel, and run instar join with it.`
   )
 }
 
@@ -226,7 +226,7 @@ function addressesOf(ticket: Ticket | undefined): readonly string[] {
   if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
     throw new InstarError(
       'BadTicket',
-      'The ticket names no address that this release can connect to: make a new one at another peer, or install the release of the peer that made it.'
+      'The invitation or ticket names no address that this release can connect to: make a new one at another peer, or install the release of the peer that made it.'
     )
   return invitedBy
 }
@@ -236,10 +236,7 @@ function readInvitation({ document, secret }: TicketInvitation, network: string)
   const bearer = { document: new Uint8Array(Buffer.from(document, 'base64')), secret }
   const terms = parseInvitation(bearer.document, network)
   if (terms.verdict === 'accept') return { terms: terms.value, bearer }
-  throw new InstarError(
-    'BadTicket',
-    `The invitation in the ticket is not valid: ${terms.detail}. Ask for a new ticket.`
-  )
+  throw new InstarError('BadTicket', `The invitation is not valid: ${terms.detail}. Ask for a new one (instar invite).`)
 }
 
 function settleNames(options: PeerOptions, stored: StoredConfig | undefined): { name: string; labels: Labels } {

@@ -347,12 +347,12 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): 
 
 function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
   if (state.log.length === 0 && state.synced)
-    return `It has no version yet, and only members get the versions of a program. Unless its ticket has admitted it, a holder of an admission key must run \`instar member admit ${state.config.peer} --keys <dir>\`.`
+    return `It has no version yet, and only members get the versions of a program. Unless it has joined with an invitation, a holder of an admission key must run \`instar member admit ${state.config.peer} --keys <dir>\`.`
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
   if (!isAlone(state) && waitsForTicketPeer(state))
-    return 'It has not joined yet: it waits for a peer that its ticket names. If those peers are gone, stop this peer and run `instar join` with a new ticket.'
+    return 'It has not joined yet: it waits for a peer that its invitation or ticket names. If those peers are unreachable, stop this peer and run `instar join` with a new ticket.'
   if (!isAlone(state) && guides(state, now).length === 0)
     return 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
   if (!isAlone(state) && !hasSyncedWithMember(state, now))

@@ -102,7 +102,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     method: 'GET',
     path: '/v1/ticket',
     name: 'ticket',
-    summary: 'A ticket with which another peer can join the network.',
+    summary: 'A public ticket with the id of the network and addresses of its peers.',
     answer: 'Ticket',
     handle: control => ({ ticket: control.ticket() })
   }),
