@@ -54,6 +54,8 @@ interface Row {
   readonly line: string
   /** Must be false before the command, after a dry run and after each failure, and true at the end. */
   readonly effect: Effect
+  /** A line that the command prints at its last run. */
+  readonly says?: RegExp
   readonly code?: number
   readonly before?: () => Promise<unknown>
   /** `order` asks for confirmation too, and leaves a proposal if the keystore lacks its keys. */
@@ -91,6 +93,7 @@ const rows: readonly Row[] = [
   {
     line: 'upgrade check app/counter.ts app/counter-with-history.ts --histories 1 -o checked',
     effect: writes('checked'),
+    says: /^Saved the result for the signers in checked\/checks\/\. You may delete/m,
     refuses: [timeout, data]
   },
   {
@@ -163,6 +166,7 @@ const rows: readonly Row[] = [
     line: `release ${upgrade} --no-wait`,
     kind: 'order',
     effect: inStatus(/"newest":2/),
+    says: /^Saved a copy of the proposal .* in \S+\/\. You may delete these files/m,
     refuses: [`${data} --ticket TICKET`]
   },
   { line: 'peer rehearse 2', before: reach('waiting'), effect: prints(/works on a copy/), refuses: [timeout] },
@@ -243,7 +247,7 @@ test('every command takes --keys, --yes and --dry-run in the same way, but insta
 test.each(rows)(
   'the exit code of $line says whether it has had its effect',
   { timeout: 180_000 },
-  async ({ line, effect, code = 0, before, kind, refuses = [] }) => {
+  async ({ line, effect, says = /(?:)/, code = 0, before, kind, refuses = [] }) => {
     const attempt = async (words: string, expected: number, isDone: boolean, keys?: string) => {
       const ran = await run(words, keys)
       expect([ran.code, await effect(ran.out)], `${words}\n${ran.out}${ran.err}`).toEqual([expected, isDone])
@@ -255,6 +259,6 @@ test.each(rows)(
     if (commandOf(line).options.some(each => each.long === '--dry-run')) await attempt(`${line} --dry-run`, 0, false)
     if (kind !== undefined) await attempt(line, 4, false)
     if (kind === 'order') await attempt(`${line} -y`, 5, false, 'other')
-    await attempt(kind === undefined ? line : `${line} -y`, code, true)
+    expect(await attempt(kind === undefined ? line : `${line} -y`, code, true)).toMatch(says)
   }
 )

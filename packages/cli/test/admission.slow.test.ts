@@ -107,6 +107,7 @@ describe('a new network', () => {
     const { out } = await instarHere(folder, [...create, '--class', './counter.ts', '--class', intSet])
     for (const name of ['counter', 'IntSet'])
       expect(out).toContain(`instar invite --data several --keys several-keys --class ${name} | instar join - --data`)
+    expect(out).toContain('stores its identity and its data in several. Do not delete that folder.')
     const seed = await readGenesisSeed(join(folder, 'several'))
     expect([...seed!.certificates.keys()]).toEqual(['counter', 'IntSet'])
   })

@@ -255,7 +255,9 @@ describe('a folder or an archive', () => {
 })
 
 it('leaves a complete proposal if a release ends before it is signed', async () => {
-  expect((await instar('release v2.ts --keys keys -o unsigned')).err).toContain('--yes')
+  const { out, err } = await instar('release v2.ts --keys keys -o unsigned')
+  expect(err).toContain('--yes')
+  expect(out).toContain('Saved the unsigned proposal and its code in unsigned/. You may delete these files.')
   expect(await instar('proposal show unsigned/proposal.json v2.ts x64 arm64')).toMatchObject({ code: 0 })
 })
 

@@ -219,6 +219,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
+    `The first peer stores its identity and its data in ${options.data ?? directory}. Do not delete that folder.`,
     ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
     'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
     '',

@@ -73,7 +73,12 @@ export function addUpgradeCheck(upgrade: Command): void {
         })
         page?.clear()
         // A path repeats a single history. That does not test the whole upgrade, so do not record it as a check for signers.
-        if (options.seed?.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
+        if (options.seed?.path === undefined) {
+          await writeRecords(checked, resolve(io.cwd, options.out), io)
+          io.line(
+            `Saved the result for the signers in ${join(options.out, 'checks/')}. You may delete that folder after the release.`
+          )
+        }
         await printReport(checked, io)
       } finally {
         page?.clear()

@@ -71,15 +71,19 @@ export async function releaseUpgrade(
   const isDirect = options.isVisitor !== true && signers.length >= thresholdOf(state, 'targets')
   await writeBuilt(out, isDirect ? { ...built, programFiles: [] } : built)
   await copyCheckRecords(descriptor, out, io.cwd)
+  const folder = join(options.out, '/')
+  let isConfirmed = false
   let finished: Finished
   try {
     if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
+    isConfirmed = true
     for (const files of isDirect ? built.programFiles : [])
       await withPeer(options, io, client => uploadProgramFiles(client, files), 'endless')
     finished = await signAndHandOver(built, out, options, io)
   } catch (thrown) {
     // With the copy, the author can continue with `instar proposal`. The first error is more useful than one of the copy.
     if (isDirect) await writePrograms(out, built).catch(() => undefined)
+    if (!isConfirmed) io.line(`Saved the unsigned proposal and its code in ${folder}. You may delete these files.`)
     throw thrown
   }
   // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
@@ -88,6 +92,9 @@ export async function releaseUpgrade(
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
   await (instar === undefined ? stamped() : acrossRestarts(stamped, io))
+  io.line(
+    `Saved a copy of the proposal and of any built modules in ${folder}. You may delete these files, or keep them for instar peer add-bundle.`
+  )
   if (options.wait) await followRollOut(log, options, io)
   else io.line(`To see its progress: instar status ${version}`)
 }

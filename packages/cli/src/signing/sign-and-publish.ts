@@ -66,7 +66,7 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
   const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
   io.result(record, () =>
     complete
-      ? `Signed the proposal and saved it to ${options.out}.`
+      ? `Signed the proposal and saved it to ${options.out}. You may delete that file once the proposal is published.`
       : [
           `Wrote the proposal to ${options.out} with ${plural(signed.signatures.length, 'signature')}. The next signer runs:`,
           `  instar proposal sign ${options.out} --keys <dir>`
