@@ -45,6 +45,8 @@ const limitSections = {
 
 const root = dirname(import.meta.dirname)
 const sources = globSync('packages/*/src/**/*.ts', { cwd: root })
+  // A test network copies some limits of a real peer.
+  .filter(path => !path.includes('/testing/'))
   .sort()
   .map(path => ({ path, text: readFileSync(join(root, path), 'utf8') }))
 

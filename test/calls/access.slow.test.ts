@@ -122,7 +122,7 @@ test('one token works at every peer over HTTP and libp2p, until it expires or is
   await one.stop()
   expect(await run('call sign --ticket shop.ticket')).toMatchObject({
     code: 3,
-    err: expect.stringContaining("The ticket's peer cannot be reached") as string
+    err: expect.stringContaining('The peer that --ticket names cannot be reached') as string
   })
 })
 

@@ -25,7 +25,7 @@ test('the page follows and steers a good and a bad release', needs('chromium'), 
   await page.locator('.steps li').first().waitFor({ state: 'attached' })
   const times = await page.locator('.steps time').allTextContents()
   await home.stop()
-  await sees(page, '[role=alert]', 'The peer does not answer')
+  await sees(page, '[role=alert]', 'The peer does not respond')
   await home.start()
   await sees(page, '.connection', 'Live from')
   await page.reload()

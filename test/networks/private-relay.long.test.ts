@@ -32,7 +32,7 @@ test('a support member gets names and output through a relay, and says if the pe
 
   await shop!.stop()
   await support!.until('knows that the shop is absent', ({ peerCounts }) => peerCounts.silent === 1)
-  expect(await author.succeed('status --data peer-2')).toMatch(/v2 at shop: .* That peer does not answer now\./)
+  expect(await author.succeed('status --data peer-2')).toMatch(/v2 at shop: .* That peer does not respond now\./)
 
   // The metrics count the members, so only this machine gets them without a token.
   const statusOf = (host: string, token = '') =>

@@ -85,7 +85,7 @@ test(
     await Promise.all([anna.start(one.peerOptions()), ben.start(two.peerOptions())])
     await anna.until('finds the other', ({ peerCounts }) => peerCounts.connected === 1)
     expect(await call(anna, ben, 'deposit', 1)).toBe(1)
-    await expect.poll(() => instarAt(anna, 'status'), { timeout: 60_000 }).toContain('no router answers')
+    await expect.poll(() => instarAt(anna, 'status'), { timeout: 60_000 }).toContain('no router responds')
   }
 )
 

@@ -54,7 +54,9 @@ test(
     const releaseEvents = () => events.filter(each => !each.startsWith('problem'))
 
     const released = await author.succeed(`release two ${eagerly} --title Two --notes Faster.\n\u001b[1mBold`)
-    expect(released).toMatch(/its operator's approval[^]*committed at 1 of 2 live peers[^]*waits for consent at peer-2/)
+    expect(released).toMatch(
+      /its operator's approval[^]*committed at 1 of 2 live peers[^]*waits for approval at peer-2/
+    )
     expect(released).toMatch(/at once +peer-1\n/)
     await expect.poll(releaseEvents, { timeout: 30_000 }).toEqual(['waits 2'])
     await customer.stop()
@@ -71,7 +73,7 @@ test(
     await vendor.until('sees the commit', ({ peers }) => peers[0]?.floor === 2)
     expect([await http(customer, '/'), hasStartedTwo()]).toEqual(['two', true])
 
-    expect(await author.succeed(`revert --on current ${eagerly}`)).toContain('waits for consent')
+    expect(await author.succeed(`revert --on current ${eagerly}`)).toContain('waits for approval')
     expect([await http(vendor, '/'), await http(customer, '/')]).toEqual(['one', 'two'])
     await expect
       .poll(() => events, { timeout: 30_000 })

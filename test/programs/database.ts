@@ -88,7 +88,9 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
     peer.until(text, ({ versions }) => versions.some(each => each.reason?.includes(text)))
   const asAdministrator = (text: string) => server.sql('notes', text, 'postgres')
   asAdministrator('create table locked (); create function locked() returns int return 1')
-  expect(await author.succeed(`release two ${quickly} --stable 1h --no-wait`)).toContain('only with an own PostgreSQL')
+  expect(await author.succeed(`release two ${quickly} --stable 1h --no-wait`)).toContain(
+    'a PostgreSQL database that is bound as own'
+  )
   await waitsFor('the user app does not own the table locked')
   // Only the attempt at a restore finds the function.
   asAdministrator('drop table locked')

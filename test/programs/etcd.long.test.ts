@@ -60,7 +60,7 @@ async function expectStoppedBy(lost: Member, peers: readonly Member[]): Promise<
     await peer.until('waits for a slot', ({ versions }) =>
       versions.some(({ reason }) => reason?.includes('at most 1 of the 3'))
     )
-    const advice = `\`instar member gone ${shortPeer(lost.id)} --keys <dir>\` lets the others go on`
+    const advice = `\`instar member gone ${shortPeer(lost.id)} --keys <dir>\` lets the other members continue`
     await peer.until('reports the stop', ({ problems }) => problems.join().includes(advice), patiently.timeout)
     await untilRuns(peer, '3.4', '3.4')
   }

@@ -63,7 +63,7 @@ describe('the release of an image', () => {
     const mounts = { '/var/lib/app': { volume: 'data' }, '/cache': { volume: 'cache' } }
     expect(program).toEqual({ ...fresh, image: { ...image, mounts }, volumes: { cache: { kind: 'folder' } } })
     expect(notes).toBe(
-      'The image no longer asks for a volume at /var/lib/app. The volume data stays there, with its data.\nThese volumes start EMPTY, unless an operator binds or adopts a folder: cache (/cache).\nThese volumes keep their data: data (/var/lib/app).'
+      'The image no longer declares a volume at /var/lib/app. The volume data stays there, with its data.\nThese volumes start EMPTY, unless an operator binds or adopts a folder: cache (/cache).\nThese volumes keep their data: data (/var/lib/app).'
     )
   })
 

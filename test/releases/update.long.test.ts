@@ -196,7 +196,7 @@ test(
     const asking = (await network.startPeers(['a'], { words: [...optedIn, '--set', 'policy.ask=true'] }))[0]!
     const vendor = (await network.startPeers(['vendor'], { className: 'none', words: optedIn }))[0]!
     await vendor.until('has joined', ({ joined }) => joined)
-    expect(await releaseUpdate(vendor, next, '--schedule', 'eager')).toContain('waits for consent')
+    expect(await releaseUpdate(vendor, next, '--schedule', 'eager')).toMatch(/waits for (consent|approval) at/)
     await untilAt(vendor, next, 2, 'committed')
     expect(await startsAt(asking)).toEqual([])
     expect(await instarAt(asking, 'peer', 'approve', '2')).toContain('restart once')

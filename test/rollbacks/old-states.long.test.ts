@@ -46,7 +46,7 @@ describe('peer restore', () => {
     const at = ['--data', peer.dataDirectory]
     await peer.stop()
     const look = await instar('peer', 'restore', ...at)
-    expect(look).toMatch(/version 1, from .*\n.*has answered since .* will be LOST/)
+    expect(look).toMatch(/version 1, from .*\n.*has served since .* will be LOST/)
     const offered = JSON.parse(await instar('peer', 'restore', '1', '--dry-run', '--json', ...at)) as object
     expect(offered).toMatchObject({ running: 2, version: 1, restored: false })
     expect(await instar('peer', 'restore', '1', '--yes', ...at)).toContain('To undo the restore: instar peer restore 2')

@@ -86,7 +86,7 @@ describe('a step', () => {
     expect(world.status(away).peers[0]?.extraSteps).toEqual(['1-a'])
     const plan = await publish([{ ...a, text: 'mended' }])
     expect(plan).toContain(
-      `At ${namePeers([0, 2].map(at => world.peers[at]!.id))}, the data has already had the step 1-a`
+      `At ${namePeers([0, 2].map(at => world.peers[at]!.id))}, the step 1-a has already run on the data`
     )
     expect(plan).toContain(`At ${namePeers([away.id])}, this release runs the step 1-a`)
     expect(commands).toEqual([['1-a of 2'], ['1-a of 4'], ['1-a of 2']])
@@ -135,7 +135,7 @@ describe('a step', () => {
       ]
     )
     expect([running(), had(), asked()]).toEqual([[4, 4], [[1], [1]], []])
-    expect(author.hints.join()).toContain('has already had the step 1-step')
+    expect(author.hints.join()).toContain('the step 1-step has already run')
   })
 
   it('runs once on a backup that is restored after a repair, and not on the data of a newcomer', async () => {

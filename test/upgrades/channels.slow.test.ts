@@ -29,7 +29,7 @@ test(
     await tester.until('serves', ({ served }) => served !== undefined)
     expect([await http(first, '/read'), await http(tester, '/read')]).toEqual(['first 150', 'fixed 0'])
     expect(bundlesAt(tester)).toHaveLength(1)
-    expect(await author.fail(2, 'peer policy channel stable --data tester')).toContain('has fixed the channel beta')
+    expect(await author.fail(2, 'peer policy channel stable --data tester')).toContain('fixes its channel to beta')
 
     await author.succeed(`promote 2 stable ${fast}`)
     expect(await http(first, '/read')).toBe('fixed 150')

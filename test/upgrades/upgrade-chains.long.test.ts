@@ -201,7 +201,7 @@ test('an author learns how an upgrade affects an older twin', { timeout: 120_000
     const instar = async (...words: string[]) =>
       JSON.parse((await runInstar([...words, '--data', chain.peer.dataDirectory, '--json'])).out) as unknown
     for (const [kind, format, hint, servesAfter] of [
-      ['patch', 2, 'a twin answers them with code of version 2', [1, 3]],
+      ['patch', 2, 'a twin serves them with code of version 2', [1, 3]],
       ['transform', 3, 'This transform retires that version', [2, 3]]
     ] as const) {
       const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`

@@ -205,7 +205,7 @@ async function explain(failed: Failed): Promise<CheckFailure> {
   const shortest = await failed.examiner.explain(failed.unit)
   if (shortest !== undefined && shortest.kind !== 'determinism' && (await alwaysFailsAlike(failed))) return shortest
   const failure = shortest ?? failed.failure
-  const note = `This history does not end alike in every run, so the failure also depends on something else. ${determinismAdvice}`
+  const note = `This history does not have the same outcome in every run, so the failure also depends on something else. ${determinismAdvice}`
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
 }
 

@@ -212,7 +212,7 @@ function compareRuns(first: HistoryResult, second: HistoryResult): HistoryResult
   const at = first.lines.findIndex((line, i) => !areEqual(line.what, second.lines[i]?.what))
   if (at === -1) return { ...first, calls, events }
   const [expected, actual] = [first.lines[at]?.what ?? 'nothing', second.lines[at]?.what ?? 'nothing']
-  const text = 'the same history gives other answers when it runs again in the same process'
+  const text = 'the same history returns other results when it runs again in the same process'
   return {
     ...second,
     lines: second.lines.slice(0, at + 1),

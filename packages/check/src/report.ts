@@ -45,7 +45,7 @@ export function describeReport(report: CheckReport): string {
   const once =
     unrepeated === undefined
       ? ''
-      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy, or the code may depend on chance. ${determinismAdvice}`
+      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy, or the code may be non-deterministic. ${determinismAdvice}`
   const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeAttempts(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
   const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`
@@ -62,7 +62,7 @@ function describeResult({ passed, failure, histories, calls, events, seed, unspe
     unspecified.length === 0
       ? ''
       : ` The upgrade to version ${unspecified.join(', ')} has no specification, so only general rules were checked.`
-  return `No flaw found in ${amount}.${partly}`
+  return `No defect found in ${amount}.${partly}`
 }
 
 /** Throws if the check has failed, or has run no generated test. The error contains the whole report. Use this function in tests. */

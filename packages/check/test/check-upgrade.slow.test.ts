@@ -189,7 +189,7 @@ describe('the checker', () => {
       seed: 1,
       budget
     })
-    expect(describeReport(report)).toContain(`No flaw found in ${budget.histories} histories`)
+    expect(describeReport(report)).toContain(`No defect found in ${budget.histories} histories`)
     expect(report).toMatchObject({ passed: true, ...budget, unspecified: [] })
   })
 
@@ -208,7 +208,7 @@ describe('the checker', () => {
       seed: 1,
       budget
     })
-    expect(describeReport(report)).toContain(`No flaw found in ${budget.histories} histories`)
+    expect(describeReport(report)).toContain(`No defect found in ${budget.histories} histories`)
   })
 
   it.each([
@@ -288,7 +288,7 @@ describe('the checker', () => {
         17:15:16.498 → v2.tagOf("b") = 1          (the future simulation object of version 2)
                          expected  v1 {"b"}   v2 {"b" → 0}
                          real      v1 {"b"}   simulation object of v2 {"b" → 1}
-        sequence: v2.tagOf("b") does not get the answer of the class of version 2
+        sequence: v2.tagOf("b") does not get the result of the class of version 2
           expected  0
           actual    1"
       `)
@@ -425,7 +425,7 @@ describe('a reverse transform', () => {
       'forgets an entry',
       'identity',
       forgetful,
-      /has\("b"\) does not get the answer .* after rolling back, which loses: b/
+      /has\("b"\) does not get the result .* after rolling back, which loses: b/
     ],
     [
       'counts its calls',

@@ -72,7 +72,7 @@ describe('a check without a network', { timeout: 60_000 }, () => {
       }
     }
     const { failure } = await check(Board, Forgetful)
-    expect(failure?.text).toContain('all() does not get the answer')
+    expect(failure?.text).toContain('all() does not get the result')
     expect(failure?.transcript).not.toContain('ctx.random')
   })
 

@@ -86,7 +86,7 @@ export class Command extends Commander {
   rareOptions(headings: Readonly<Record<string, readonly string[]>>): this {
     for (const [heading, names] of Object.entries(headings))
       for (const option of this.options) if (names.includes(option.name())) option.helpGroup(heading)
-    this.option('--all', 'with --help: also show the rarer options').onlyWith('--help', ['--all'])
+    this.option('--all', 'with --help: also show the rarely used options').onlyWith('--help', ['--all'])
     const rankOf = ({ helpGroupHeading = '' }: Option): number => Object.keys(headings).indexOf(helpGroupHeading)
     const visibleOptions = (): Option[] =>
       new Help().visibleOptions(this).filter(each => rankOf(each) < 0 || this.getOptionValue('all') === true)

@@ -3,10 +3,10 @@ import { CommanderError } from 'commander'
 
 /** The exit codes of `instar`, for scripts. docs/reference/cli.md lists them. */
 export const exitCodes = {
-  done: [0, 'the effect that the command names has happened; for a signed order, a peer has accepted it'],
+  done: [0, 'the command has had its effect; for a signed change, at least one peer has accepted the change'],
   failed: [1, 'the operation failed, or a check found a problem; see the message on standard error'],
   usage: [2, 'an option, an argument or an input file is wrong; nothing was changed'],
-  unreachable: [3, 'the peer is not running, or something did not answer in time'],
+  unreachable: [3, 'the peer is not running, or an operation timed out'],
   refused: [4, 'refused by a rule, the network, the called object, or your own answer to a question'],
   unsigned: [5, 'more signatures are needed, so the change is not in force yet']
 } as const satisfies Record<string, readonly [number, string]>

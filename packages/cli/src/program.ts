@@ -15,7 +15,7 @@ type Entry = { readonly summary: string } & ({ readonly command: Load } | { read
 const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
   'Set up:': {
     network: {
-      summary: 'create a network, renew its trust, carry it to offline peers',
+      summary: 'create a network, renew its trust documents, export or import them',
       subcommands: [
         async () => (await import('./commands/network-create.js')).addNetworkCreate,
         async () => (await import('./commands/network.js')).addNetworkCommands,
@@ -23,7 +23,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       ]
     },
     peer: {
-      summary: 'start, stop, steer and repair the local peer',
+      summary: 'start, stop, configure and repair the local peer',
       subcommands: [
         async () => (await import('./commands/peer-start.js')).addPeerStart,
         async () => (await import('./commands/peer.js')).addPeerCommands,
@@ -170,7 +170,7 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
   }
   const program: Command = new Command(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
-    .option('--data <dir>', "the peer's folder (default: $INSTAR_DATA, .instar, or installed)")
+    .option('--data <dir>', 'the data directory (default: $INSTAR_DATA, .instar, or installed)')
     .option('--json', 'print one JSON object per line, for scripts')
     .option('--timeout <duration>', 'give up after this time, such as 10s or 5m', parseDuration)
     .option('--completion <shell>', 'print a completion script for bash, zsh or fish')

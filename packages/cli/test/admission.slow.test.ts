@@ -393,7 +393,7 @@ describe('a full admission document', () => {
   it('gives a group the room of a revocation only when no member would lose that revocation', async () => {
     const group = ['member', 'group', 'wide', ...createPeerIds(10, 5000).flatMap(each => ['--add', each]), ...now]
     showPeers([older])
-    expect((await run(...group)).printed).toMatch(/takes the room of \d+ revocations/)
+    expect((await run(...group)).printed).toMatch(/moves \d+ revocations from the admission document/)
     showPeers([{ ...older, instar: '0.5.0' }])
     expect(await run(...group)).toMatchObject({ code: 0 })
   })

@@ -56,7 +56,7 @@ test('the unit opens adopted and granted folders, and its command line can be re
 test.each([
   ['join --install --dry-run --data .', 'has other files than those of a peer'],
   ['join --install --dry-run --data peer --file other', 'line 1 is malformed'],
-  ['join --install --dry-run --data peer --file -', 'The ticket and --file - cannot both come from standard input'],
+  ['join --install --dry-run --data peer --file -', 'The invitation and --file - cannot both come from standard input'],
   ['join --install --dry-run --data peer --listen nonsense', 'nonsense'],
   ['join --install --dry-run --data peer --adopt /etc', 'would give all of /etc'],
   ['join --data peer --file other', '--file has no effect without --install'],

@@ -265,7 +265,7 @@ describe('instar proposal publish', () => {
   it('reports how many connected peers have received the document', async () => {
     peer.neighbours.push({ peer: '12D3KooWa', failure: 'It did not answer.' })
     const { out } = await instar([...halt, '--yes', '--wait', '300ms'])
-    expect(out).toContain('1 of 1 connected peers did not answer')
+    expect(out).toContain('1 of 1 connected peers did not respond')
     expect(out).toContain('0 of 1 connected peers have received it')
   })
 

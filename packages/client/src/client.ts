@@ -384,7 +384,7 @@ function toConnectError({ errors }: AggregateError): InstarError {
   const wrong = causes.find(cause => cause instanceof InstarError && cause.code === 'WrongNetwork')
   if (wrong instanceof InstarError) return wrong
   const reasons = causes.map(cause => messageOf(cause)).join('; ')
-  return new InstarError('Unreachable', `No peer of the network answered: ${reasons.slice(0, 1000)}`, {
+  return new InstarError('Unreachable', `No peer of the network responded: ${reasons.slice(0, 1000)}`, {
     cause: causes[0]
   })
 }

@@ -12,7 +12,7 @@ export const errorCodes = [
   'BadInput',
   /** A ticket, invitation or connection string is incomplete or mistyped. @fix Copy the whole line again. */
   'BadTicket',
-  /** A data directory, ticket, state or peer belongs to another network. @fix Check the ticket, and use one directory for each network. */
+  /** A data directory, invitation, ticket, state or peer belongs to another network. @fix Check the invitation or ticket, and use one directory for each network. */
   'WrongNetwork',
   /** Another process uses this data directory. @fix Stop the process that the message names, or use another directory. */
   'DataDirectoryInUse',

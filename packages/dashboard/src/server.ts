@@ -56,7 +56,7 @@ export async function serveDashboard({ dataDirectory, port = 0 }: DashboardInit)
   const server = createServer((asked, response) => {
     answer(asked, response, dataDirectory, secret).catch(() => {
       if (response.headersSent) response.destroy()
-      else refuse(response, 503, 'The peer does not answer. Check that it runs.')
+      else refuse(response, 503, 'The peer does not respond. Check that it runs.')
     })
   })
   try {

@@ -75,7 +75,7 @@ export class ServiceBuilder {
         this.hints.push(`${reference} sets ${names.join(', ')} differently for ${both}. All peers get the first.`)
     }
     if (((contentAt(first.root, '/usr/bin/sudo')?.mode ?? 0) & 0o4000) !== 0)
-      this.hints.push(`In ${service.name ?? reference}, sudo works only for root: peers ignore the bit setuid.`)
+      this.hints.push(`In ${service.name ?? reference}, sudo works only for root: peers ignore the setuid bit.`)
     const files: Record<string, string> = {}
     for (const each of variants) files[each.platform] = await this.#bundle(each.root, service)
     const mounts = this.#mountsOf(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)
@@ -121,7 +121,7 @@ export class ServiceBuilder {
       if (volume === undefined || Object.values(mounts).some(each => each.volume === volume)) continue
       mounts[path] = { volume }
       this.hints.push(
-        `The image no longer asks for a volume at ${path}. The volume ${volume} stays there, with its data.`
+        `The image no longer declares a volume at ${path}. The volume ${volume} stays there, with its data.`
       )
     }
     return mounts

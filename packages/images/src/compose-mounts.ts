@@ -76,7 +76,7 @@ export class ProjectMounts {
         .map(([, other]) => `${volume} is not in ${other}`)
     )
     const lines = [
-      [new Set(folders), 'These volumes stand for folders of the project'],
+      [new Set(folders), 'These volumes replace folders of the project'],
       [new Set(separate), 'Unlike under Docker, these volumes stay SEPARATE, because peers move no existing files'],
       [published, 'These files of the project are PUBLISHED'],
       [written, 'Writes to these files do NOT survive a new image or file. If they hold data, mount their folder'],
@@ -97,7 +97,7 @@ export class ProjectMounts {
       const refuse = (why: string): Error => toRefusal(name, mount, why)
       if (!target.startsWith('/') || target === '/') throw refuse('its target is not a folder of the image; correct it')
       if (!['bind', 'volume', 'tmpfs'].includes(type))
-        throw refuse('they know only volumes and files of the project; use one of these')
+        throw refuse('they support only volumes and files of the project; use one of these')
       if (type === 'tmpfs') continue
       if (path !== undefined && this.#isClockFile(path, target)) this.#lists.ignored.add(target)
       else if (path !== undefined && this.#isPublished(name, mount, path)) {
@@ -134,10 +134,10 @@ export class ProjectMounts {
     const refuse = (why: string): Error => toRefusal(service, mount, why)
     const isOwn = isInside(this.#project, path)
     if (!isOwn && [source, path].some(each => ofMachine.test(each)))
-      throw refuse('a program gets no part of their machine; remove the mount')
+      throw refuse('a release cannot mount the paths of their machines; remove the mount')
     if (isFile(path) && isOwn) return true
     if (isFile(path) || (!existsSync(path) && /[^/]\.[a-z]{2,5}$/.test(target)))
-      throw refuse('it is no file of the project; put the file beside the compose file')
+      throw refuse('it is not a file of the project; put the file beside the compose file')
     if (!isOwn || read_only !== true) return false
     const trees = this.#sources.filter(each => isInTree(this.#project, each, path))
     if (trees.some(tree => this.#writable.some(each => isInside(tree, each)))) return false

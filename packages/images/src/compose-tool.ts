@@ -125,7 +125,7 @@ export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
     }
   }
   throw new Error(
-    'this needs `docker compose` or `docker-compose` in a release that can leave variables alone; install Docker Compose 5'
+    'this needs `docker compose` or `docker-compose` in a release that can leave variables unexpanded; install Docker Compose 5'
   )
 }
 

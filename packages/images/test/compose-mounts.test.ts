@@ -96,6 +96,6 @@ it.each([
 
 it('the plan shows the folder of each volume, and warns if nested folders stay separate', async () => {
   const lines = ['./m:/a', './m/x:/b']
-  expect((await collect(lines)).notes).toBe('These volumes stand for folders of the project: m (./m).')
+  expect((await collect(lines)).notes).toBe('These volumes replace folders of the project: m (./m).')
   expect((await collect(lines, toMounts('/a=m /b=m_x'))).notes).toMatch(/SEPARATE.*: m_x is not in m\.$/)
 })

@@ -81,7 +81,7 @@ describe('a signing command', () => {
       more()`,
       { timeoutMs: 1000 }
     )
-    await expect(signer.sign(bytes)).rejects.toMatchObject(refused('did not answer within 1000 ms'))
+    await expect(signer.sign(bytes)).rejects.toMatchObject(refused('did not respond within 1000 ms'))
   })
 
   it('has its pipes closed at its timeout, even if a process that it started keeps them open', async () => {
@@ -100,7 +100,7 @@ describe('a signing command', () => {
     const outcome = signer.sign(bytes).catch((thrown: unknown) => thrown)
     await untilWritten('started')
     vi.runAllTimers()
-    expect(await outcome).toMatchObject(refused('did not answer within 60000 ms'))
+    expect(await outcome).toMatchObject(refused('did not respond within 60000 ms'))
     await untilWritten('closed')
   })
 

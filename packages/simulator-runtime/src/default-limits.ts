@@ -12,7 +12,7 @@ export const defaultLimits = {
   outcomesMax: 16_384,
   /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
   sessionWindow: 256,
-  /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
+  /** The maximum size of a stored result. Retrying a call whose result was larger fails with `AnswerTooOld` (§12). */
   keptAnswerBytesMax: 4096,
   /** The maximum number of queued commands. Further commands get `Busy`. */
   commandsWaitingMax: 10_000,

@@ -63,12 +63,12 @@ const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>
   alwaysRefused: methods => `These methods of simulation objects refused every call: ${methods}.`,
   ownFault: calls =>
     `Some calls were skipped, because an earlier class fails for them even without an upgrade: ${calls}.`,
-  sameAnswer: queries => `These queries always gave the same answer: ${queries}.`,
+  sameAnswer: queries => `These queries always returned the same result: ${queries}.`,
   shortList: lists => `These lists never had two entries, so their order was not checked: ${lists}.`,
   onlyGrows: parts =>
     `The state only grew in these places: ${parts}. If no command removes anything there, the disk will fill up.`,
   flow: flows => `These methods need a network: ${flows}. Call them in the actions of defineNetwork.`,
-  neverFinished: parts => `These parts of the network's specification never ran to their end: ${parts}.`
+  neverFinished: parts => `These parts of the network's specification never ran to completion: ${parts}.`
 }
 
 /** Formats gaps for users, with one line for each kind. */

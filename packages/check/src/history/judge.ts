@@ -82,7 +82,7 @@ export class Judge {
     const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
     const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
-    const text = `${nameOf(call)} does not get the answer of the class of version ${call.version}${behind}`
+    const text = `${nameOf(call)} does not get the result of the class of version ${call.version}${behind}`
     throw flawed(kind, text, showAnswers(expected, answer))
   }
 
@@ -94,7 +94,11 @@ export class Judge {
     this.#seen.set(keyOf(call), { version: call.version, answer })
     if (after === undefined || seen === undefined || sameAnswer(seen, answer)) return
     if ([seen, answer].some(each => isError(each) && each.code === 'Disallowed')) return
-    throw flawed('identity', `${nameOf(call)} has another answer after ${after.event}`, showAnswers(seen, answer))
+    throw flawed(
+      'identity',
+      `${nameOf(call)} returns a different result after ${after.event}`,
+      showAnswers(seen, answer)
+    )
   }
 
   /** Checks the answer to a query that ran during a command. It must be the answer from before the command, or from after it (R12). */
@@ -172,7 +176,7 @@ export async function compareShadowRun(
     if (sameAnswer(expected, actual)) continue
     throw flawed(
       'shadow',
-      `${what}, but its effect differs from these calls: ${nameOf(probe)} has another answer`,
+      `${what}, but its effect differs from these calls: ${nameOf(probe)} returns a different result`,
       showAnswers(expected, actual)
     )
   }

@@ -254,7 +254,7 @@ class Runner {
     if (!this.#life.serves(call.version) || (isError(answer) && answer.code !== 'Failed')) return
     const again = await this.#real.ask(call, id)
     if (sameAnswer(again, answer)) return
-    const text = `${nameOf(call)} got another answer when it was repeated`
+    const text = `${nameOf(call)} got a different result when it was retried`
     await this.#fail(flawed('retry', text, showAnswers(answer, again)), `again, ${callWords(call, again)}`, call)
   }
 
@@ -398,7 +398,7 @@ async function assertViews(
       if (isError(expected) && expected.code === 'OutOfContract') throw flawed('type', expected.message)
       throw flawed(
         'specification',
-        `views.${side} loses data: after reading and writing the state, ${nameOf(probe)} has another answer`,
+        `views.${side} loses data: after reading and writing the state, ${nameOf(probe)} returns a different result`,
         showAnswers(expected, actual)
       )
     }

@@ -222,7 +222,7 @@ export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind;
       )
     ],
     kind: 'sequence',
-    message: /^v\d\.get\("."\) does not get the answer/
+    message: /^v\d\.get\("."\) does not get the result/
   },
   'a valid old call that the new type refuses': {
     versions: [plain, narrow()],
@@ -261,7 +261,7 @@ export const wrong: Readonly<Record<string, Checked & { readonly kind: FlawKind;
   'a future method by hand that does too little': {
     versions: [plain, clearByHand(['a'])],
     kind: 'sequence',
-    message: /^v2\.get\("b"\) does not get the answer of the class of version 2/
+    message: /^v2\.get\("b"\) does not get the result of the class of version 2/
   }
 }
 

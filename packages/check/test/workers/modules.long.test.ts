@@ -10,7 +10,7 @@ describe('a check of modules', () => {
       const versions = [module('names.mjs'), module('tags-forgotten.mjs')]
       const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1 })
       expect(failure).toMatchObject({ kind: 'identity', actual: '0' })
-      expect(failure?.text).toContain('has another answer after upgrade')
+      expect(failure?.text).toContain('returns a different result after upgrade')
     }
   )
 

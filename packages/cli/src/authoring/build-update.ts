@@ -70,7 +70,7 @@ export async function buildUpdate(
   if (peers.length > 0 && peers.every(({ instar }) => isLaterRelease(instar, release)))
     throw new InstarError(
       'BadInput',
-      `All members run a later release than Instar ${release}, and no peer goes back: pack a release with a higher number.`
+      `All members run a later release than Instar ${release}, and peers never downgrade Instar: pack a release with a higher number.`
     )
   const hints = archives.flatMap(each => nodeHints(log, status.node, each.node))
   return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints }

@@ -196,7 +196,7 @@ function databaseWarnings({ classes }: Descriptor): string[] {
   const ofSteps =
     'Each peer runs the steps for itself. If peers share a database, convert it with --on-upgrade instead.'
   return [
-    'A peer rehearses only with an own PostgreSQL database that it can copy. At other peers, this release first runs during the switch.',
+    'A peer can rehearse only if its database is a PostgreSQL database that is bound as own, and that the peer can copy. At other peers, this release first runs during the switch.',
     ...(programs.some(each => each?.migrations !== undefined) ? [ofSteps] : [])
   ]
 }
@@ -390,7 +390,7 @@ function peerRow({ peer, class: name, running, will, servesBefore, servesAfter, 
 function pathsText(paths: readonly PathPlan[], output: Output): Lines {
   const pathWords = ({ running, versions, hasNoPath }: PathPlan): string =>
     versions.length === 0
-      ? `stays at v${running}${hasNoPath ? ': NO UPGRADE PATH leads on from there' : ''}`
+      ? `stays at v${running}${hasNoPath ? ': there is NO UPGRADE PATH from that version' : ''}`
       : `v${[running, ...versions].join(' → v')}`
   return output.table(
     ['CHANNEL', 'PEERS', 'UPGRADE PATH'],

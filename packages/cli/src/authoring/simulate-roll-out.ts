@@ -231,7 +231,7 @@ class Simulation {
     const last = late.at(-1)
     if (last === undefined) return []
     return [
-      `The deadline cuts the schedule short: after ${durationWords(this.#allowedMs(last))}, ${namesOf(late)} would upgrade out of turn. Give a --deadline of more than ${durationWords(last.startMs - last.readyMs)}.`
+      `The deadline is shorter than the schedule: after ${durationWords(this.#allowedMs(last))}, ${namesOf(late)} would upgrade regardless of the schedule. Give a --deadline of more than ${durationWords(last.startMs - last.readyMs)}.`
     ]
   }
 

@@ -24,15 +24,15 @@ export function addDeadLetters(service: Command): void {
   service
     .command('dead-letters')
     .argument('[ids...]', 'with --retry or --drop: the ids of calls')
-    .summary('list, retry or drop the calls that the outbox has given up')
+    .summary('list, retry or drop dead letters: calls that the outbox could not deliver')
     .description(
-      'Lists the calls of ctx.after that the outbox has given up, and why. A retry puts calls at the end of the outbox, with their original arguments. It skips a call that may have run, unless you add --even-if-run. It sends a declined or removed call only if you give its id. You cannot undo --drop.'
+      'Lists the dead letters, which are the calls of ctx.after that the outbox no longer tries to deliver, and the cause of each. A retry puts calls at the end of the outbox, with their original arguments. A retry skips a call that may already have run, unless you add --even-if-run. A call that its receiver has declined, or that an operator has removed, is retried only if you give its id. You cannot undo --drop.'
     )
     .option('--to <peer>', 'only the calls to this receiver')
     .option('--limit <count>', 'list at most this many calls', parseCount, 100)
     .option('--retry', 'send calls again')
     .option('--even-if-run', 'with --retry: also send calls that may then run twice')
-    .option('--drop', 'delete calls for good')
+    .option('--drop', 'delete calls permanently')
     .option('--all', 'with --retry or --drop: all calls')
     .notWith('--retry', ['--limit', '--drop'])
     .notWith('--drop', ['--limit'])

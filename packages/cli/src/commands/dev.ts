@@ -9,12 +9,12 @@ export function addDev(program: Command): void {
     .command('dev')
     .argument('<modules...>', 'one module for each class; further modules for these classes form an upgrade')
     .description(
-      'Starts a temporary network of real peers on this machine, and prints their output and errors. When you save a file, the command releases it as a patch, and the state stays. With an upgrade, the peers serve both versions, and you upgrade them, roll them back and kill them with single keys. Ctrl-C stops the peers and deletes their data.'
+      'Starts a temporary network of real peers on this machine, and prints their output and errors. When you save a file, the command releases it as a patch, and the state stays. With an upgrade, the peers serve both versions, and keyboard shortcuts let you upgrade, roll back or kill a peer. Ctrl-C stops the peers and deletes their data.'
     )
     .option('--peers <count>', 'how many peers run the first class; each other class gets one', between(1, 9), 1)
-    .option('--port <number>', 'the peers serve HTTP on the first free ports from this one on', parsePort, 7700)
+    .option('--port <number>', 'the peers serve HTTP on free ports, starting at this number', parsePort, 7700)
     .addOption(
-      new Option('--inspect [port]', 'let a debugger attach to each peer, on the first free ports from this one on')
+      new Option('--inspect [port]', 'let a debugger attach to each peer, on free ports, starting at this number')
         .preset('9229')
         .argParser(parsePort)
     )

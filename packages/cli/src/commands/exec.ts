@@ -14,7 +14,7 @@ export function addExec(program: Command): void {
     .usage('[options] [process] -- <command...>')
     .argument('<words...>', 'the process (default: the main one), then -- and the command')
     .description(
-      "Runs a command with the files, user, volumes, variables and network of a process, and exits with that command's code. The command gets your input, and a terminal if you are at one. If the program is down, only the processes that this one depends on start. An upgrade waits for the command until its deadline. A repair, a revert, a rollback or a restart ends it."
+      "Runs a command with the files, user, volumes, variables and network of a process, and exits with that command's code. The command gets your standard input, and a terminal if you use one. If the program is down, the peer starts only the processes that the chosen process depends on. An upgrade waits for the command, at most until the upgrade's deadline. A repair, a revert, a rollback or a restart terminates the command."
     )
     .without('--timeout')
     .examples('instar exec -- sh', 'instar exec db -- psql -U postgres < dump.sql')
@@ -29,7 +29,8 @@ export function addExec(program: Command): void {
         )
       const request = { command, process: words.length > command.length ? words[0] : undefined }
       const { code, message } = await withPeer(options, io, client => exec(client, request, io), 'endless')
-      if (code === undefined) throw new InstarError('Stopped', 'The peer has stopped, and the command with it.')
+      if (code === undefined)
+        throw new InstarError('Stopped', 'The peer has stopped, which has terminated the command.')
       if (message !== undefined) io.err(`instar: ${message}`)
       io.exit(code)
     })

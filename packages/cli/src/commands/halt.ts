@@ -21,7 +21,7 @@ interface Options extends SignAndPublishOptions {
 export function addHalt(program: Command): void {
   addOrder(program, 'halt', haltHere)
     .description(
-      'Stops a bad version in the whole network, and its waiting promotions. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. A trial without a rollback is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
+      'Stops a bad version in the whole network, together with its pending promotions to other channels. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer holds the version: the peer does not install it, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. If the version cannot be rolled back, it stays on trial and is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
     .option(
       '--unload',
@@ -37,7 +37,7 @@ export function addHalt(program: Command): void {
 export function addResume(program: Command): void {
   addOrder(program, 'resume', resumeHere)
     .description(
-      'Continues a roll-out that is halted, or paused after a failure or an inconclusive result. The peers at which the version has failed try it again, but no longer hold up the others. It also accepts, at all peers, what a replay has caught or catches later, and single routes that fail in a trial. It accepts no loss of data: a peer that has counted one still waits, and the others go on.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
+      'Continues a roll-out that is halted, or paused after a failure or an inconclusive result. The peers at which the version has failed try it again, but no longer hold up the others. After a resume, no peer stops the version for a difference in a replay, or for a single route that fails in a trial. A resume never accepts a loss of data: a peer whose rehearsal has lost data still waits, while the other peers continue.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
     )
     .examples('instar resume 3 --reason "it was the disk" --keys ./keys', 'instar resume --local 3')
 }
@@ -93,7 +93,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
   io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
   if (target !== 'all' && !begun.every(isEnding))
     throw new CheckFailed(
-      `The hold comes too late to keep this peer away from v${target}: see instar status ${target}.`
+      `The hold comes too late to prevent this peer's upgrade to v${target}: see instar status ${target}.`
     )
 }
 

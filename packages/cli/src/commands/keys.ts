@@ -107,7 +107,7 @@ function addKeysList(keys: Command): void {
 
 const protectionWords: Readonly<Record<KeyProtection, string>> = {
   passphrase: 'a passphrase',
-  none: "the file's mode only",
+  none: 'file permissions only',
   command: 'the command that signs',
   elsewhere: 'public key only'
 }

@@ -134,7 +134,7 @@ async function introduce(local: Peer, client: ControlClient, dataDirectory: stri
     `name     ${name}`,
     status.joined
       ? `class    ${status.class}, ${hasService(status) ? `version ${status.runs ?? running.version}` : 'so it runs no service'}`
-      : 'joining  it asks other peers for the current version',
+      : 'joining  requesting the current version from other peers',
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,

@@ -43,7 +43,7 @@ function addRevoke(member: Command): void {
     )
     .option(
       '--undo',
-      'undo instar member revoke or instar member gone for these peers, or give up a missing page of the admission document by its hash'
+      'undo instar member revoke or instar member gone for these peers, or drop a missing page of the admission document, given by its hash'
     )
     .option('--support', 'make these support members ordinary members again')
     .notWith('--support', ['--undo', '--failed', '--blocking'])
@@ -214,7 +214,7 @@ async function withoutPages(
   const exclude = [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
   if (revoke.length + exclude.length === 0)
     output.line(
-      'This peer remembers no entry of the missing pages, so this change READMITS all peers that they revoke. A long-standing member may remember those: prefer to run the command there.'
+      'This peer has stored no entry of the missing pages, so this change READMITS all peers that those pages revoke. A long-standing member may still have the entries: run the command there if you can.'
     )
   return { forgetPages, revoke, exclude }
 }
@@ -235,7 +235,7 @@ function addGone(member: Command): void {
     .argument('<peers...>', 'names or ids of peers')
     .summary('declare lost peers gone, so that no peer waits for them')
     .description(
-      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
+      'Use this when a machine is lost or switched off permanently. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
     )
     .examples('instar member gone berlin --keys ./keys')
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
@@ -285,7 +285,7 @@ function addGroup(member: Command): void {
     .argument('<name>', 'the name of the group')
     .summary('change the members and the limit of a replica group')
     .description(
-      'Sets which peers belong to a replica group, and how many of them may be down at the same time. No upgrade, revert or change of the configuration takes a further member down. Without a group, the peers of a replicated program have a limit of 1 together. Once one of them is in a group, the others wait until they are in a group too. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
+      'Sets which peers belong to a replica group, and how many of them may be down at the same time. When that limit is reached, no upgrade, revert or change of the configuration takes another member down. Without a group, only one peer of a replicated program may be down at a time. Once one such peer is in a group, the other peers do not upgrade until they are in a group too. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
     .option('--add <peer>', 'add this peer; may be repeated', collect)
     .option('--remove <peer>', 'remove this peer; may be repeated', collect)

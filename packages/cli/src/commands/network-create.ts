@@ -153,7 +153,7 @@ function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
   if (!inPlace.some(each => contains(resolve(io.cwd, each), resolve(io.cwd, keys)))) return
   throw new InstarError(
     'BadInput',
-    `The service could read the keys, because ${keys} lies in the folder of --adopt: name another folder with --keys.`
+    `The service could read the keys, because ${keys} is inside the folder of --adopt: name another folder with --keys.`
   )
 }
 
@@ -164,7 +164,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
   if (!(options.program === undefined ? isClass : isProgram))
     throw new InstarError(
       'BadInput',
-      'Say what the network runs: either --class <module>, or --program <dir> with its options, followed by -- and its command.'
+      'Specify what the network runs: either --class <module>, or --program <dir> with its options, followed by -- and its command.'
     )
   const directory = newDirectoryOf(options, io)
   const install = options.install && prepareInstall(directory, options, io)
@@ -221,7 +221,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
     `The first peer stores its identity and its data in ${options.data ?? directory}. Do not delete that folder.`,
     ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
-    'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
+    'One stolen key is enough to control this network. Require several signers with instar keys rotate: with a threshold of 3 of 4 keys, one dishonest key holder can do no harm.',
     '',
     install === undefined ? nextCommands(options.data ?? directory, options, genesis) : []
   ])

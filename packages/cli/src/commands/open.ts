@@ -19,7 +19,7 @@ export function addOpen(program: Command): void {
       const interrupted = Promise.withResolvers<undefined>()
       const stopListening = io.onInterrupt(() => interrupted.resolve(undefined))
       io.result({ url }, () => [
-        'Open this address in a browser. Keep it secret, because the page can steer this peer.',
+        'Open this address in a browser. Keep it secret, because the page can control this peer.',
         '',
         `  ${io.style('cyan', url)}`,
         '',

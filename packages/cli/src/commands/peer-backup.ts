@@ -19,7 +19,7 @@ export function addPeerBackup(peer: Command): void {
     .argument('<file>', 'the file to write; an existing file is replaced only by a complete backup')
     .summary('write a running peer and its data to one file')
     .description(
-      "Writes the state, code, identity and configuration of a running peer to one file, for instar peer restore. The service restarts once, and its calls wait as in an upgrade. The data directory needs room for a copy of the service's files. The file is not encrypted and contains secrets. Signing keys are not included."
+      "Writes the state, code, identity and configuration of a running peer to one file, for instar peer restore. The service restarts once, and its calls wait as in an upgrade. The data directory needs free space for a copy of the service's files. The file is not encrypted and contains secrets. Signing keys are not included."
     )
     .without('--timeout')
     .examples('instar peer backup /backup/peer.tar.gz')
@@ -104,7 +104,8 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
       queuedCalls: options.queuedCalls,
       async confirm({ made, peer, dataFolder, staying, returning, rebound, uncoveredDatabases }) {
         if (staying.length > 0) io.line(`These settings differ, and stay as they are now: ${staying.join(', ')}.`)
-        if (returning.length > 0) io.line(`These values differ, and return with the data: ${returning.join(', ')}.`)
+        if (returning.length > 0)
+          io.line(`These values differ, and are restored together with the data: ${returning.join(', ')}.`)
         for (const each of rebound) await confirm(`${each} Restore the volume there?`, options, io)
         for (const each of uncoveredDatabases)
           io.line(

@@ -67,7 +67,7 @@ export function addJoin(program: Command): void {
       '-'
     )
     .description(
-      "Starts a new peer that joins a network. With an invitation, the peer becomes a member. An invitation is secret, so you must pass it on standard input. With a ticket, the peer becomes a member only after instar member admit. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and gives the folders of --adopt to the peer's user. You can repeat it, which restarts the peer. instar peer uninstall undoes it."
+      "Starts a new peer that joins a network. With an invitation, the peer becomes a member. An invitation is secret, so you must pass it on standard input. With a ticket, the peer becomes a member only after instar member admit. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and makes the peer's user the owner of the folders of --adopt. Running the command again restarts the peer. To undo the installation, run instar peer uninstall."
     )
   addAdoptOptions(command).option(
     '--at-version <number>',
@@ -204,7 +204,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   sandbox.hide=/usr/share/keys    hide these paths from the service
   sandbox=false                   give the service all rights of this user
   programLimits.memoryMiB=2048    limit each program; also programLimits.cpus; needs a cgroup
-  http.version=2                  answer requests without an Instar-Version header at this version
+  http.version=2                  serve requests without an Instar-Version header with this version
   http.versions.2=8081            open a further listener whose default is version 2
   http.origins=https://a.example  let web pages of these origins call the service
   http.requireToken=true          require a token even from callers on this machine

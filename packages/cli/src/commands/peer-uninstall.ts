@@ -8,7 +8,7 @@ import { findInstalledPeer, unitFile, unitName } from '../options/installed-peer
 export function addPeerUninstall(peer: Command): void {
   const command = peer
     .command('uninstall')
-    .summary('stop the installed peer for good, and keep its data')
+    .summary('remove the installed peer from systemd, and keep its data')
     .description(
       'Undoes --install: stops the peer, and removes its systemd unit. The data directory, its user and the files of Instar stay, so instar peer start --install brings the peer back. The peer remains a member until the authors revoke it.'
     )

@@ -24,7 +24,7 @@ function addPeerApprove(peer: Command): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer, and shows its title, notes, pause and rollback. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is inconclusive, its replay has caught it, or failures or inconclusive results at other peers have paused the roll-out, the approval lets this peer upgrade anyway. If the rehearsal has counted a loss of data, the command lists it, and accepts only that loss. If possible, the peer skips earlier versions that are held, inconclusive or stopped by "ask". The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
+      'Approves an upgrade on this peer, and shows its title, notes, pause and rollback. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. An approval also lets this peer upgrade if the rehearsal was inconclusive, or if the replay found worse responses. The same applies if failures or inconclusive results at other peers have paused the roll-out. If the rehearsal has found a loss of data, the command lists it, and accepts only that loss. If possible, the peer skips earlier versions that are held, inconclusive or stopped by "ask". The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. If a committed version is reported as unhealthy because of its calls, an approval accepts that and clears the report.'
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
@@ -134,12 +134,14 @@ function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['ba
 function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
   const verdict =
     failures.length === 0
-      ? `exact: old → new → old on the copy changed no answer (calls compared: ${calls})`
+      ? `exact: old → new → old on the copy changed no response (calls compared: ${calls})`
       : 'by copy, which sets the writes of the trial aside, because old → new → old on the copy failed:'
   return [
     `  rolling back        ${verdict}`,
     ...failures.map(each => `                      ${each}`),
-    ...(unchecked.length === 0 ? [] : [`  not compared        ${unchecked.join(', ')}: no call returned lasting data`])
+    ...(unchecked.length === 0
+      ? []
+      : [`  not compared        ${unchecked.join(', ')}: no call returned persistent data`])
   ]
 }
 
@@ -182,7 +184,7 @@ function addPeerRetire(peer: Command): void {
     .argument('<version>', 'the newest version to retire', parseVersion)
     .summary('stop serving an old version on this peer')
     .description(
-      'Stops serving an old version and all older ones on this peer, even if callers still use them. Use it if the simulation object of that version makes commands fail. You cannot undo this. If a failure has already ended the version, the command removes that problem from the status.'
+      'Stops serving an old version and all older ones on this peer, even if callers still use them. Use it if the simulation object of that version makes commands fail. You cannot undo this. If the peer has already stopped serving the version after a failure, the command removes that problem from the status.'
     )
     .confirms()
     .examples('instar peer retire 1 --data ./one')

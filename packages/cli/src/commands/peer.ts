@@ -180,7 +180,7 @@ function addPeerRestore(peer: Command): void {
 function lossOf({ running, version, sinceMs, coverage }: RestoreOffer): string {
   const covered = coverage === undefined ? '' : ` The restore ${coverage}.`
   const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
-  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back}${covered} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
+  return `All calls that this peer has served since ${toIsoTime(sinceMs)} will be LOST.${back}${covered} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
 }
 
 function addPeerReset(peer: Command): void {
@@ -188,7 +188,7 @@ function addPeerReset(peer: Command): void {
     .command('reset')
     .summary('reset a stopped peer to its initial state')
     .description(
-      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles, audit log, channel, holds, and the rules "ask", "highest-version" and "keep-out". It forgets the other rules from "instar peer policy", public access, and an adopted folder, whose files stay where they are.'
+      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles, audit log, channel, holds, and the rules "ask", "highest-version" and "keep-out". It loses the other rules from "instar peer policy" and its public access. It also stops using an adopted folder, whose files stay where they are.'
     )
     .confirms()
     .without('--timeout')
@@ -218,7 +218,7 @@ function addPeerReset(peer: Command): void {
           : `The files in ${adopted} stay there, and the service starts without them. To use them again, run instar join with --adopt.`,
         closed.length === 0
           ? []
-          : `The service has lost its logins, so the peer forgets ${closed.join(' and ')}. Set up the logins before you allow public access again.`
+          : `The service has lost its logins, so the peer removes ${closed.join(' and ')}. Set up the logins before you allow public access again.`
       ])
     })
   addDryRunOption(command)
@@ -229,11 +229,11 @@ function addPeerAddBundle(peer: Command): void {
     .command('add-bundle')
     .argument(
       '<path>',
-      "a module, a program's folder, .tar.gz, image or compose file, or the folder --out of a release"
+      "a module, a program's folder, .tar.gz, image or compose file, or the --out folder of a release"
     )
     .summary('give a peer the code of a published version')
     .description(
-      'Use this if a peer needs code that no other peer has any more: that of an old version, or of a version whose files are damaged. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
+      'Use this if a peer needs code that no other peer has any more: that of an old version, or of a version whose files are damaged. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The --out folder of instar release keeps the built modules, but not the files of programs.'
     )
     .examples('instar peer add-bundle ./gitea-1.25.4', 'instar peer add-bundle ./v2.ts')
     .run(addBundle)
@@ -252,7 +252,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
     if (bundles.length === 0)
       throw new InstarError(
         'BadInput',
-        `${path} is not the code of any published version: give a program's released folder, a module under its original name, or the folder --out of the module's release.`
+        `${path} is not the code of any published version: give a program's released folder, a module under its original name, or the --out folder of the module's release.`
       )
     const ids = bundles.map(each => each.bundle)
     const upload = async (client: ControlClient): Promise<void> => {

@@ -13,7 +13,7 @@ export function addPromote(program: Command): void {
     .argument('<version>', 'the version whose code the channel gets', parseVersion)
     .argument('<channels>', 'the channel, several with commas between them, or "all"', parseChannels)
     .description(
-      'Offers the signed code of a version to another channel, as a new version with its own schedule and waves. It takes the code from the peers, so you need no source. The peers of the channel run the steps that their data lacks. The command refuses a version that has failed or is inconclusive, and asks before it takes a release of the channel away. Otherwise the command works like instar release.'
+      'Offers the signed code of a version to another channel, as a new version with its own schedule and waves. It takes the code from the peers, so you need no source. The peers of the channel run the migration steps that have not yet run on their data. The command refuses a version that has failed or is inconclusive, and asks for confirmation if the channel would lose the changes of one of its own releases. Otherwise the command works like instar release.'
     )
   addReleaseOptions(addTicketOption(addRepairOptions(command)))
     .examples('instar promote 7 stable --keys ./keys', 'instar promote 7 stable --from 8')

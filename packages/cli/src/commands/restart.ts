@@ -9,7 +9,7 @@ export function addRestart(program: Command): void {
     .command('restart')
     .argument('[process]', 'the process to restart (default: all)')
     .description(
-      'Stops the service or one of its processes, starts it again, and waits until it is ready. Callers wait as they do during an upgrade. In a group, the peer first waits for its turn.'
+      "Stops the service or one of its processes, starts it again, and waits until it is ready. Callers wait as they do during an upgrade. In a group, the peer first waits until the group's limit allows it to go down."
     )
     .timeout('10m')
     .examples('instar restart', 'instar restart worker')

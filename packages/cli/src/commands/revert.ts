@@ -37,10 +37,14 @@ export function addRevert(program: Command): void {
   const command = program
     .command('revert')
     .description(
-      "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. After an extension of a class, the old code gets the current state. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
+      "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. After an extension of a class, the old code gets the current state. If the release has changed the layout of the state, peers that have committed it roll back with its reverse transform or its twin. If the release has neither, a program needs --on. For a class, the command then describes the upgrade that you must write. A program's layout counts as changed unless it was released with --back exact."
     )
     .option('--reason <text>', 'your reason, shown to all operators')
-    .option('--channel <names>', 'take back the newest release of these channels (default: of all)', parseChannels)
+    .option(
+      '--channel <names>',
+      'take back the newest release of these channels (default: all channels)',
+      parseChannels
+    )
     .addOption(
       new Option(
         '--on <data>',
@@ -54,7 +58,7 @@ export function addRevert(program: Command): void {
       'instar revert --reason "loses orders" --schedule eager --yes'
     )
     .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on' | 'channel'>) => {
-      command.refuse(['--drops'], 'on a revert, which waits for no count')
+      command.refuse(['--drops'], 'on a revert, which is never stopped by a loss of data')
       await revert(await withKeystore(options, io), io)
     })
 }
@@ -75,7 +79,7 @@ async function revertIn(channel: string, before: NetworkView, options: Options, 
   const { version } = target
   if (updateAt(log, log.length) !== undefined)
     io.line(
-      `Version ${log.length} updates Instar, so this command looks at version ${version}. To stop the update instead, run instar halt ${log.length}.`
+      `Version ${log.length} updates Instar, so this command applies to version ${version}. To stop the update instead, run instar halt ${log.length}.`
     )
   if (haltOf(status, version) === undefined) await halt(log, version, options, io)
   if (options.dryRun !== true) await awaitRollbacks(version, options, io)

@@ -26,7 +26,7 @@ function addEndpointList(endpoint: Command): void {
     .command('list')
     .summary('list the endpoints, and the addresses that you have chosen')
     .description(
-      'Lists the endpoints of the running release and the coming ones, with your choices. The peer may be running or stopped. For the addresses that are in use now, run instar status.'
+      'Lists the endpoints of the running release and of pending releases, with your choices. The peer may be running or stopped. For the addresses that are in use now, run instar status.'
     )
     .examples('instar service endpoint list')
     .run(async (io, options: PeerOptions) => {
@@ -55,9 +55,9 @@ function addEndpointBind(endpoint: Command): void {
     .argument('<address>', 'a port for callers on this machine, or an IP address with a port')
     .summary('let callers reach an endpoint at an address')
     .description(
-      'Lets callers reach an endpoint at an address, in place of any earlier one. For http and grpc, callers on other machines need a token. For tcp, the peer lets them in only with --public. The peer does not protect direct and udp endpoints. To undo it, run instar service endpoint unbind.'
+      'Lets callers reach an endpoint at an address, in place of any earlier one. For http and grpc, callers on other machines need a token. For tcp, the peer accepts such callers only with --public. The peer does not protect direct and udp endpoints. To undo it, run instar service endpoint unbind.'
     )
-    .option('--public', "ask for no token, so that only the program's own logins protect it")
+    .option('--public', "require no token, so that only the program's own logins protect the endpoint")
     .examples('instar service endpoint bind admin 9001', 'instar service endpoint bind s3 0.0.0.0:8333 --public')
   addSettingOptions(command).run(
     async (io, name: string, address: string, options: SettingOptions & { readonly public?: true }) => {
@@ -66,7 +66,7 @@ function addEndpointBind(endpoint: Command): void {
         io,
         options,
         change,
-        `binds the endpoint ${name} to ${address}${options.public ? ', and asks callers for no token' : ''}`
+        `binds the endpoint ${name} to ${address}${options.public ? ', and requires no token from callers' : ''}`
       )
     }
   )
@@ -94,7 +94,7 @@ function addEndpointPin(endpoint: Command): void {
     .argument('<port>', 'a free port of this machine')
     .summary('choose the port on which the program listens behind the peer')
     .description(
-      'Chooses the port on which the program listens behind the peer, and restarts the program. Use this if another server needs the present port. Releases cannot overlap while a port is pinned. To undo it, run instar service endpoint unpin.'
+      'Chooses the port on which the program listens behind the peer, and restarts the program. Use this if another server needs the current port. Releases cannot overlap while a port is pinned. To undo it, run instar service endpoint unpin.'
     )
     .examples('instar service endpoint pin s3 9000')
   addSettingOptions(command).run(async (io, name: string, port: string, options: SettingOptions) => {

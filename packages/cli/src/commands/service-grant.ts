@@ -25,7 +25,7 @@ function addGrantList(grant: Command): void {
     .command('list')
     .summary('list what releases request, and what you have granted')
     .description(
-      'Lists your grants, and the permissions that the running release and the coming ones request. A release waits until you have granted all its requests. The peer may be running or stopped.'
+      'Lists your grants, and the permissions that the running release and pending releases request. A release waits until you have granted all its requests. The peer may be running or stopped.'
     )
     .examples('instar service grant list')
     .run(async (io, options: PeerOptions) => {

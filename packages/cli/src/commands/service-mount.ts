@@ -19,7 +19,7 @@ interface MountOptions extends SettingOptions {
 export function addMountCommands(service: Command): void {
   const mount = service
     .command('mount')
-    .description('show files and folders of this machine to the program')
+    .description('give the program access to files and folders of this machine')
     .helpCommand(false)
   for (const add of [addMountList, addMountAdd, addMountRemove]) add(mount)
 }
@@ -51,11 +51,11 @@ function addMountAdd(mount: Command): void {
     .command('add')
     .argument('<source>', 'the absolute path of an existing file or folder of this machine')
     .argument('<target>', 'the absolute path at which the program sees it')
-    .summary('show a file or folder to the program')
+    .summary('mount a file or folder for the program')
     .description(
-      "Shows a file or folder to the program, and restarts the processes that get it. The mount replaces your earlier one with the same target and process. It lasts through upgrades, but rollbacks and backups omit its files. The source must not overlap with the peer's directory, volumes or keys. To undo it, run instar service mount remove. Under systemd, run sudo instar peer start after you add a writable mount. For a source below /home, stop the peer first."
+      "Mounts a file or folder of this machine for the program, and restarts the processes that get the mount. The mount replaces your earlier one with the same target and process. It lasts through upgrades, but rollbacks and backups omit its files. The source must not overlap with the peer's directory, volumes or keys. To undo it, run instar service mount remove. Under systemd, run sudo instar peer start after you add a writable mount. For a source below /home, stop the peer first."
     )
-    .option('--process <name>', 'show it only to this process (default: all)')
+    .option('--process <name>', 'mount it only for this process (default: all)')
     .option('--writable', 'let the program change the files (default: read-only)')
     .examples(
       'instar service mount add /srv/photos /photos',

@@ -13,7 +13,12 @@ import { addDryRunOption, newDirectoryOf, type WriteOptions } from '../options/g
 export function addServiceShiftIds(service: Command): void {
   const command = service
     .command('shift-ids')
-    .addArgument(new Argument('<way>', "in for a peer's containers, or out for Docker's").choices(['in', 'out']))
+    .addArgument(
+      new Argument('<way>', '"in" prepares the files for a peer\'s containers, "out" for Docker\'s').choices([
+        'in',
+        'out'
+      ])
+    )
     .argument('<user>', 'the user who runs the peer; with --install, that is instar')
     .argument('<folders...>', 'the folders of the volumes')
     .summary("change the owners of Docker's volumes for a peer, or back")

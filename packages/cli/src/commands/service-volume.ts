@@ -23,7 +23,7 @@ import {
 export function addVolumeCommands(service: Command): void {
   const volume = service
     .command('volume')
-    .description('choose where volumes lie, and which ones are never copied')
+    .description('choose where volumes are stored, and which ones are never copied')
     .helpCommand(false)
   for (const add of [addVolumeList, addVolumeKeep, addVolumeUnkeep, addVolumeBind, addVolumeUnbind]) add(volume)
 }
@@ -33,7 +33,7 @@ function addVolumeList(volume: Command): void {
     .command('list')
     .summary('list the volumes, their folders, and which ones are kept')
     .description(
-      'Lists the volumes of the running release and the coming ones, besides the data folder. Rollbacks and backups omit a volume that you or the release have marked as kept. The peer may be running or stopped.'
+      'Lists the volumes of the running release and of pending releases, besides the data folder. Rollbacks and backups omit a volume that you or the release have marked as kept. The peer may be running or stopped.'
     )
     .examples('instar service volume list')
     .run(async (io, options: PeerOptions) => {
@@ -78,7 +78,7 @@ function addVolumeUnkeep(volume: Command): void {
     .argument('<volume>', 'a volume that you have marked as kept')
     .summary('let snapshots, rollbacks and backups cover a volume again')
     .description(
-      'Removes your mark from a kept volume, and deletes no files. Later snapshots and backups include the volume, and need room for it. A volume that the release itself declares as kept stays kept.'
+      'Removes your mark from a kept volume, and deletes no files. Later snapshots and backups include the volume, and need disk space for it. A volume that the release itself declares as kept stays kept.'
     )
     .examples('instar service volume unkeep media')
   addDryRunOption(command).run(async (io, name: string, options: SettingOptions) => {

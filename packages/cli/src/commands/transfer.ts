@@ -108,7 +108,9 @@ function importText({ documents, known, unused, heard, bundles, missingBundles }
     ...(bundles.length === 0
       ? []
       : [`It ${dryRun ? 'would receive' : 'received'} ${plural(bundles.length, 'bundle')}.`]),
-    ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing. If the peer needs it, it asks other peers.`)
+    ...missingBundles.map(
+      id => `The bundle ${id.slice(0, 16)} is missing. If the peer needs the bundle, it fetches it from other peers.`
+    )
   ]
 }
 

@@ -33,7 +33,7 @@ export function addUpgradeCheck(upgrade: Command): void {
     .argument('<upgrades...>', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
-      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with the answer of the class of its version. Patches, extensions and derived upgrades need no specification for this. If an answer is wrong, the command shows the shortest history that produces the wrong answer. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
+      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each result is compared with the result that the class of the called version returns. Patches, extensions and derived upgrades need no specification for this. If a result is wrong, the command shows the shortest history that produces it. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
     )
     .option(
       '--specification <file>',

@@ -28,7 +28,7 @@ export async function withPeer<T>(
     if (signal?.aborted === true && isAbort(thrown))
       throw new InstarError(
         'Timeout',
-        `The peer in ${directory} did not answer within ${durationWords(options.timeout)}.`,
+        `The peer in ${directory} did not respond within ${durationWords(options.timeout)}.`,
         {
           cause: thrown
         }

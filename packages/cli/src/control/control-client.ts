@@ -284,7 +284,7 @@ function toRemoteError(body: unknown, status: number): Error {
   const instar = errorCodes.find((known): known is ErrorCode => known === code)
   if (instar !== undefined) return new InstarError(instar, message, { detail: detail as never })
   if (isCallErrorCode(code)) return new CallError(code, { ...(detail as Partial<CallErrorDetail>), message })
-  return new Error(message || `The peer answered with status ${status}.`)
+  return new Error(message || `The peer responded with status ${status}.`)
 }
 
 function readError(body: unknown): { code: string; message: string; detail: object } {

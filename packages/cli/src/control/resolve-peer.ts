@@ -31,7 +31,7 @@ export async function resolveForSigning(
     const { peer, isByName } = find(text, index)
     peers.add(peer)
     if (!isByName || peer === status.peer) continue
-    const claim = `The peer ${peer} matches ${text}, but any peer can take that name`
+    const claim = `The peer ${peer} matches ${text}, but any peer can choose that name`
     if (!io.canAsk)
       throw new InstarError('BadInput', `${claim}: if you mean this peer, write ${text}${shortPeer(peer)} or its id.`)
     await confirm(`${claim}. Do you mean this peer?`, {}, io, 'Nothing was signed.')

@@ -99,7 +99,7 @@ export class DevNetwork {
     for (const group of [this.peers.slice(0, 1), this.peers.slice(1)])
       await forAll(group, peer => peer.launch(this.#init.set))
     await forAll(this.peers, async peer => {
-      await peer.waitTo('find the others', ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1)
+      await peer.waitTo('find the other peers', ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1)
       await peer.install(1)
     })
   }
@@ -199,7 +199,9 @@ export class DevNetwork {
       await peer.refresh()
       if (peer.version === upgrade) await peer.rollBackTo(this.base)
     })
-    await this.#first().waitTo('hear of the rollbacks', ({ peers }) => peers.every(each => each.running !== upgrade))
+    await this.#first().waitTo('receive the announcements of the rollbacks', ({ peers }) =>
+      peers.every(each => each.running !== upgrade)
+    )
     this.upgrade = undefined
   }
 

@@ -83,7 +83,7 @@ export class DevSession {
       process.off('exit', abandon).off('SIGHUP', exit)
       for (const release of releases) release?.()
     }
-    io.result({ type: 'stopped' }, () => 'Stopped. The peers and their data are gone.')
+    io.result({ type: 'stopped' }, () => 'Stopped the peers, and deleted their data.')
   }
 
   #enqueue(work: () => Promise<void>): void {

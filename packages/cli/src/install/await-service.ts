@@ -154,7 +154,7 @@ function createProblemPrinter(io: Io): (problems: readonly string[]) => void {
 
 function notAnswering(when: string, status: PeerStatus | undefined): string {
   const problems = status?.problems.map(each => ` ${each}`).join('') ?? ''
-  return `The peer is installed and keeps trying, but its service does not answer${when}: see \`sudo instar status\` and \`journalctl -u instar\`.${problems}`
+  return `The peer is installed and keeps trying, but its service does not respond${when}: see \`sudo instar status\` and \`journalctl -u instar\`.${problems}`
 }
 
 function printResult(status: PeerStatus, io: Io): void {

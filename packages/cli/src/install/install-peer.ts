@@ -253,7 +253,7 @@ async function startUnit(peer: StartOptions, again: string): Promise<void> {
       '--output=cat',
       '--lines=5'
     )
-    throw new CheckFailed(`The peer does not start. Mend the cause, and run ${again}. The journal says: ${said}`, {
+    throw new CheckFailed(`The peer does not start. Fix the cause, and run ${again}. The journal says: ${said}`, {
       cause
     })
   } finally {

@@ -16,7 +16,7 @@ export function addInstallOptions(command: Command): Command {
     .timeout('5m')
     .option(
       '--install',
-      'as root: let systemd run the peer, with a user of its own and by default in /var/lib/instar; asks for what the service lacks, and waits until it answers'
+      'as root: let systemd run the peer, with a user of its own and by default in /var/lib/instar; prompts for missing configuration, and waits until the service responds'
     )
     .option('--file <path>', "with --install: take the service's values from this .env file")
 }

@@ -30,10 +30,13 @@ export function addListenerOptions(command: Command): Command {
   return command
     .option(
       '--http <[host:]port>',
-      'accept HTTP or gRPC calls to the service at this address, or "none"; the default host is 127.0.0.1; ends an earlier --http-public (default: as before, or none)',
+      'accept HTTP or gRPC calls to the service at this address, or "none"; the default host is 127.0.0.1; cancels an earlier --http-public (default: as before, or none)',
       orNone
     )
-    .option('--http-public', "let all HTTP callers in without a token, so that the service's own logins decide")
+    .option(
+      '--http-public',
+      "accept all HTTP callers without a token, so that only the service's own logins protect it"
+    )
     .option(
       '--tcp <[host:]port>',
       'pass TCP connections at this address to a program that does not speak HTTP/1.1, or "none"; the default host is 127.0.0.1 (default: as before, or none)',

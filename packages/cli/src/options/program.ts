@@ -70,7 +70,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
     .option(
       '--stop-timeout <duration>',
-      'for a folder or an image: how long it may take to save its data and end, before it is killed (default: as before, or 10s)',
+      'for a folder or an image: how long it may take to save its data and exit, before it is killed (default: as before, or 10s)',
       parseDuration
     )
 }
@@ -79,18 +79,18 @@ function addMigrationOptions(command: Command): Command {
   const refuse = (): never => {
     throw new InstarError(
       'BadInput',
-      "--migrate no longer exists. Put each change of the data into a folder as an executable file, and add --migrations <folder>: each peer runs the files that its data has not had. For a tool that keeps its own record, add --on-upgrade './manage.py migrate': it runs at every upgrade."
+      "--migrate no longer exists. Put each change of the data into a folder as an executable file, and add --migrations <folder>: each peer runs the files that have not yet run on its data. For a tool that tracks its own migrations, add --on-upgrade './manage.py migrate': it runs at every upgrade."
     )
   }
   return command
     .option(
       '--migrations <folder>',
-      'for a folder or an image: a folder inside it, in which each executable file is a step that converts the data in $INSTAR_DATA; a peer runs the steps that its data lacks, in the order of their names (default: as before, or "none")',
+      'for a folder or an image: a folder inside it, in which each executable file is a step that converts the data in $INSTAR_DATA; a peer runs the steps that have not yet run on its data, in the order of their names (default: as before, or "none")',
       text => posix.join(text, '.')
     )
     .option(
       '--on-upgrade <command>',
-      'for a folder or an image: a command in quotes that runs at every upgrade after the steps, and before the first start on new data; for a tool that keeps its own record (default: as before, or "none")',
+      'for a folder or an image: a command in quotes that runs at every upgrade after the steps, and before the first start on new data; for a tool that tracks its own migrations (default: as before, or "none")',
       parseCommand
     )
     .addOption(new Option('--migrate [command]').preset('').argParser(refuse).hideHelp())

@@ -31,7 +31,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .duration(
       '--deadline <duration>',
-      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure or an inconclusive result',
+      'a peer that has been ready for this long upgrades regardless of the schedule; the deadline does not replace a manual approval, and does not resume a roll-out that is paused after a failure or an inconclusive result',
       '7d'
     )
     .duration(
@@ -52,7 +52,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .option(
       '--drops <names>',
-      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with one beginning (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
+      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with a prefix (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
       parseDrops
     )
     .duration(
@@ -115,7 +115,7 @@ export interface ReleaseOptions extends UpgradeOptions, SigningOptions, Irrevers
 export function addReleaseOptions(command: Command): Command {
   command
     .keys('the keystore with your keys')
-    .option('--no-wait', 'end when another member has the code, and do not follow the roll-out')
+    .option('--no-wait', 'exit when another member has the code, and do not follow the roll-out')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
   return addUpgradeOptions(addYesOption(command))
 }
@@ -129,22 +129,22 @@ export function addRepairOptions(command: Command): Command {
     )
     .option(
       '--reads <version>',
-      'your code reads the data of this version, so its peers get the release; a superseded version stays superseded; may be repeated',
+      'declare that your code can read the data of this version, so that peers on that version get the release; a superseded version stays superseded; may be repeated',
       repeated(parseVersion)
     )
     .option(
       '--ends <version>',
-      'let an extension or a derived upgrade end this version and all older ones, which an earlier twin still serves',
+      'let an extension or a derived upgrade retire this version and all older ones, which an earlier twin still serves',
       parseVersion
     )
     .option(
       '--had <file>=<earlier>',
-      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; <file>=none takes that back, and "none" says that all other steps are new; <volume>=none says that a volume is new',
+      'skip the step <file> on data on which this earlier step, or the --migrate command of this version, has already run; version 1 means all data; may be repeated, and later releases inherit it; <file>=none removes an inherited entry, "none" declares all other steps as new, and <volume>=none declares a volume as new',
       collectHad
     )
     .option(
       '--from <version>[=<module>]',
-      'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
+      'upgrade from this version; may be repeated. A version alone declares that your code is based on that version. The release then supersedes later versions of its own channel, and requires the steps of a version from another channel. With a module or folder, the peers on that version get that code, which must read or convert their state. With "none", those peers get no upgrade',
       repeated(parseSourceVersion)
     )
 }

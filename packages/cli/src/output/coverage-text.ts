@@ -57,6 +57,6 @@ export async function summariseCoverage(
   const known = (await Promise.all(lines)).flat()
   const others = select(letters => letters === undefined)
   if (others.length === 0) return known
-  const text = `${labels.unknown}: there is no report of the tests at ${namePeers(others)}. A report needs Instar 0.5.0, there and here.`
+  const text = `${labels.unknown}: there is no report of the tests at ${namePeers(others)}. A report needs Instar 0.5.0 at both the reporting peer and this one.`
   return [...known, { kind: 'unknown', result: 'unknown', peers: others.length, text }]
 }

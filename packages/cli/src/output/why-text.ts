@@ -9,7 +9,7 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
   const heard =
     why.lastHeardMs === undefined || why.lastHeardMs === 0 ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
   const lines = [`${output.names.withId(why.peer)}${heard}`, why.summary, ...facadeLines(why)]
-  if (why.differences !== undefined) lines.push(`Its last release answers differently: ${why.differences}.`)
+  if (why.differences !== undefined) lines.push(`Its last release responds differently: ${why.differences}.`)
   // Versions retire in order, so the oldest one explains why the others are still served.
   const skipped = why.versions.filter(({ phase }) => phase === 'committed' || phase === 'superseded').slice(1, -2)
   for (const version of why.versions) {

@@ -51,7 +51,10 @@ export function planEndpointBinding(
       'The main endpoint has options of its own: stop the peer, and run instar peer start --http <address>, or --tcp for a tcp endpoint.'
     )
   if (address.startsWith(publicPrefix))
-    throw new InstarError('BadInput', `${address} is no address: write ${address.slice(publicPrefix.length)} --public.`)
+    throw new InstarError(
+      'BadInput',
+      `${address} is not an address: write ${address.slice(publicPrefix.length)} --public.`
+    )
   return { set: { [toValueName('endpoint', name)]: isPublic ? publicPrefix + address : address } }
 }
 

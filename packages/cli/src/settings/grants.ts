@@ -34,7 +34,7 @@ export function planGrant(releases: KnownReleases, process: string, permissions:
     if (toGrant(`grant.${process}.${permission}`)?.permission !== permission)
       throw new InstarError(
         'BadInput',
-        `${permission} is no permission: write network, a capability such as NET_ADMIN, or a device such as /dev/dri.`
+        `${permission} is not a permission: write network, a capability such as NET_ADMIN, or a device such as /dev/dri.`
       )
   }
   return { set: Object.fromEntries(permissions.map(each => [`grant.${process}.${each}`, 'yes'])) }

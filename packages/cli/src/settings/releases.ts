@@ -44,7 +44,7 @@ export function assertHasProgram(releases: KnownReleases): void {
   if (releases === 'unchecked' || releases.length > 0) return
   throw new InstarError(
     'BadInput',
-    'This setting is only for programs, and this peer knows none that it could run: add --in-advance if it has yet to receive one.'
+    'This setting is only for programs, and this peer has no program that it could run: add --in-advance if the peer will receive a program later.'
   )
 }
 

@@ -26,5 +26,8 @@ export function toValueName(prefix: string, name: string): string {
 /** Normalises a path of this machine. @throws InstarError BadInput if it is relative */
 export function toMachinePath(path: string, cwd: string): string {
   if (isAbsolute(path)) return resolve(path)
-  throw new InstarError('BadInput', `${path} is a relative path: write the whole path, such as ${resolve(cwd, path)}.`)
+  throw new InstarError(
+    'BadInput',
+    `${path} is a relative path: write the absolute path, such as ${resolve(cwd, path)}.`
+  )
 }

@@ -49,7 +49,7 @@ export async function checkOlderMembers(
   if (overflow.displacedCount > 0)
     throw new InstarError(
       'OtherRelease',
-      `This change takes the room of ${plural(overflow.displacedCount, 'revocation')} in the admission document, which ${members} would then ignore: first update ${nameMembers(older, io)}.`
+      `This change moves ${plural(overflow.displacedCount, 'revocation')} from the admission document to its further pages, which ${members} cannot read: first update ${nameMembers(older, io)}.`
     )
   const effect = overflow.hasRevocations ? 'accept some revoked peers' : 'wait for some gone members'
   const warning = `Warning: the admission document is full, so ${members} will still ${effect}. Update ${nameMembers(older, io)}.`

@@ -129,7 +129,7 @@ async function catchUp(client: ControlClient, output: Output): Promise<void> {
   const peers = await client.catchUp()
   const silent = peers.filter(each => each.heads === undefined)
   if (silent.length === 0) return
-  output.line(output.style('yellow', `Note: ${silent.length} of ${peers.length} connected peers did not answer.`))
+  output.line(output.style('yellow', `Note: ${silent.length} of ${peers.length} connected peers did not respond.`))
 }
 
 async function finish(

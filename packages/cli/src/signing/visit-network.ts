@@ -102,7 +102,7 @@ async function awaitMember(
   }
   throw new InstarError(
     'Unreachable',
-    `No member at the ticket's addresses answered within ${durationWords(options.timeout)}: check that one is running, or get a new ticket with instar ticket.`
+    `No member at the ticket's addresses responded within ${durationWords(options.timeout)}: check that one is running, or get a new ticket with instar ticket.`
   )
 }
 

@@ -87,7 +87,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     }
     // Only a visitor can see no live peer at all.
     if (!allMembersOf(status).some(each => each.reachable))
-      throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
+      throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
       const { words, notes = [], ...details } = tally.end
       const peers = peersGetting(log, status, version)
@@ -96,7 +96,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
         coverageAt(log, peers, options, io)
       ])
       progress.close()
-      const answer = `It waits for consent at ${namePeers(asking)}. Each operator answers with instar peer approve; see instar status ${version}.`
+      const answer = `It waits for approval at ${namePeers(asking)}. The operator of each such peer must run instar peer approve; see instar status ${version}.`
       const remarks = { ...(asking.length > 0 && { asking }), ...(differences.length > 0 && { differences }) }
       io.result({ ...counts, done: true, ...details, ...remarks, ...(coverage.length > 0 && { coverage }) }, () => [
         io.style('green', words),
@@ -190,7 +190,7 @@ function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
 function untestedNote(untested: number, peers: number): string {
   if (untested === 0) return ''
   const [where, who] = untested < peers ? [`At ${untested} of them, no`, 'those peers'] : ['No', 'the peers']
-  return ` ${where} call has tested it yet, or too few for a verdict, so ${who} go on judging it.`
+  return ` ${where} call has tested it yet, or too few for a verdict, so ${who} keep monitoring its health.`
 }
 
 /** Says what was tested at the peers that have committed new code with the log's last version. */
@@ -214,7 +214,7 @@ async function differencesAt(peers: readonly PeerProgress[], version: number, op
   return Promise.all(
     distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
       const why = await askPeer(peer, options, io)
-      return `It answers differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
+      return `It responds differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
     })
   )
 }
@@ -231,6 +231,6 @@ function withWholeError(obstacle: Obstacle, why: Why | undefined): Obstacle {
   if (trouble === undefined || why?.self === true) return obstacle
   const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === trouble.version) : undefined
   if (whole !== undefined) return { ...obstacle, error: wordsThere({ ...trouble, cause: whole.summary }, peer) }
-  const where = why?.noOutput?.replaceAll('`', '') ?? 'For the whole error, run instar why at that peer.'
+  const where = why?.noOutput?.replaceAll('`', '') ?? 'For the full error, run instar why at that peer.'
   return { ...obstacle, next: `${where} ${next}` }
 }

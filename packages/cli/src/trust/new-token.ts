@@ -19,7 +19,7 @@ export function withLife(
   lifeMs = before ?? tokenLifeMs
 ): Token {
   if (lifeMs === 0)
-    throw new InstarError('BadInput', 'The token would expire at once: give --expires a longer duration.')
+    throw new InstarError('BadInput', 'The token would expire immediately: give --expires a longer duration.')
   return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < tokenLifeMs && { lifeMs }) }
 }
 

@@ -70,7 +70,9 @@ test('a function that fails never lets a peer upgrade', async () => {
 
 test('a deadline before the last wave causes a warning', async () => {
   const { warnings } = await simulate({ type: 'waves' }, { schedule: { deadline: '2030-01-01T00:03:00Z' } })
-  expect(warnings).toEqual([expect.stringMatching(/after 3 min, …a would upgrade out of turn.*more than 4 min/)])
+  expect(warnings).toEqual([
+    expect.stringMatching(/after 3 min, …a would upgrade regardless of the schedule.*more than 4 min/)
+  ])
 })
 
 test('the members of a group take turns, and a silent member stops them', async () => {

@@ -33,8 +33,8 @@ test.each([
   ['web network /dev/gpu', releases, 'No release requests /dev/gpu for web: choose from network, /dev/dri, or'],
   ['db NET_ADMIN', releases, 'No release requests NET_ADMIN for db: add --in-advance'],
   ['web network', [], 'only for programs'],
-  ['web /etc/shadow', 'unchecked', '/etc/shadow is no permission'],
-  ['web eu.network', 'unchecked', 'eu.network is no permission'],
+  ['web /etc/shadow', 'unchecked', '/etc/shadow is not a permission'],
+  ['web eu.network', 'unchecked', 'eu.network is not a permission'],
   ['/dev/dri web', 'unchecked', 'No process can have the name /dev/dri']
 ] as const)('refuses to grant `%s`', (line, known, message) => {
   const [process, ...permissions] = line.split(' ')

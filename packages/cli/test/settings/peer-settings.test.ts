@@ -66,7 +66,7 @@ test.for([
 )
 
 test.for([
-  ['mount add disk /in --in-advance', 2, /disk is a relative path: write the whole path, such as \/.*\/disk\./],
+  ['mount add disk /in --in-advance', 2, /disk is a relative path: write the absolute path, such as \/.*\/disk\./],
   ['mount add DISK/none /in --in-advance', 2, /The mount at \/in .*none does not exist: create it/],
   ['mount add DISK /in', 2, /only for programs/],
   ['volume bind media DISK/none --in-advance', 2, /the volume media .*there is no folder/],

@@ -46,7 +46,7 @@ export class SharedStream {
   /** @throws CallError Busy */
   add(watch: Watch): void {
     if (this.#watches.size >= watchesPerStreamMax)
-      throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: end some first.` })
+      throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: close some first.` })
     this.#watches.add(watch)
     this.reconnect()
   }

@@ -3,7 +3,7 @@ import { messageOf } from '../errors.js'
 /** The reasons why a call can fail. Their docstrings become docs/reference/errors.md. */
 export const callErrorCodes = [
   /**
-   * A simulation object refuses the call, because it could not give a correct answer (R8). `reason` explains this.
+   * A simulation object refuses the call, because it could not return a correct result (R8). `reason` explains this.
    * @fix Call a peer that runs this version, or wait for the upgrade.
    */
   'Disallowed',
@@ -23,7 +23,7 @@ export const callErrorCodes = [
   'UnknownMethod',
   /** The arguments do not fit the contract. @fix Correct the arguments. */
   'InvalidInput',
-  /** The method's answer or error violates its contract, or the method has crashed or blocked the host. @fix Report it to the author. */
+  /** The method's result or error violates its contract, or the method has crashed or blocked the host. @fix Report it to the author. */
   'OutOfContract',
   /** The object refused the call with an error that is meant for the caller. @fix Look up `reason` in the contract. */
   'Failed',
@@ -31,20 +31,20 @@ export const callErrorCodes = [
   'OutgoingCallInCommand',
   /** The caller has no valid certificate or token, or the call is outside the token's scope. @fix Ask for a token from `instar service token create`. */
   'NotAdmitted',
-  /** The peer has forgotten the session, and did not run this attempt (§12). @fix Use a query to see whether an earlier attempt has run. */
+  /** The peer has evicted the session, and did not run this attempt (§12). @fix Use a query to see whether an earlier attempt has run. */
   'SessionLost',
   /**
-   * The request has run, but its answer was too large to store, it was interrupted, or a rollback has undone it (§12).
+   * The request has run, but its result was too large to store, it was interrupted, or a rollback has undone it (§12).
    * @fix Use a query to find out the result.
    */
   'AnswerTooOld',
-  /** The deadline passed before an answer arrived. @fix Check `executed`, and use a longer deadline. */
+  /** The deadline passed before a response arrived. @fix Check `executed`, and use a longer deadline. */
   'DeadlineExceeded',
-  /** A queue of the peer is full. @fix Make fewer calls at once, or call another peer. */
+  /** A queue of the peer is full. @fix Make fewer concurrent calls, or call another peer. */
   'Busy',
   /** The connection to the peer failed. @fix Check that the peer runs and can be reached. */
   'Unreachable',
-  /** The call passed through too many peers, probably in a circle. @fix Remove the cycle that the message shows. */
+  /** The call passed through too many peers, probably in a loop. @fix Remove the cycle that the message shows. */
   'TooManyHops',
   /**
    * After a fork, the peer follows another history than the caller, or a history that was rejected (§6).

@@ -57,7 +57,7 @@ export function upgradeWords(
   const rollback = back === 'exact' && !compatible ? exactBackWords(adds, names) : backWords[back]
   const queued = back === 'exact' && upgrade.program === undefined ? queuedCallWords : ''
   const coverage = takesSnapshot && back !== 'none' ? `; the snapshot ${coverageWords(upgrade.program ?? {})}` : ''
-  const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
+  const same = `the contract is the same: one object serves the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
   return {
@@ -75,7 +75,7 @@ export function upgradeWords(
 
 function extensionWords(adds: string, names: VersionNames): Pick<UpgradeWords, 'before' | 'after'> {
   return {
-    before: `${names.new} is an extension: the old code answers its calls, but disallows those that need ${adds}`,
+    before: `${names.new} is an extension: the old code serves its calls, but disallows those that need ${adds}`,
     after: `${names.old} is served by the new code, and its callers get results without the added fields`
   }
 }
@@ -122,7 +122,7 @@ export function stateWords({
 const modelWords: Readonly<Record<SimulationModel, string>> = {
   twin: 'by a twin: the class itself runs with its own full state, which doubles disk space and writes while both versions are served',
   direct:
-    'in the direct model: the simulation object sees only calls of its own version, and refuses those that it cannot answer reliably',
+    'in the direct model: the simulation object sees only calls of its own version, and refuses those that it cannot serve reliably',
   interceptor: 'in the interceptor model: all calls of the running version also pass through the simulation object',
   shadowed:
     'in the shadowed model: each command of the other version also updates the state of this version, in the same step'

@@ -87,7 +87,7 @@ const waits = {
   failures: {
     remedy: it => [
       [it.supersede(), it.resume()],
-      [it.phase !== 'trial' && it.approve('% passes the pause at this peer')]
+      [it.phase !== 'trial' && it.approve('% lets this peer upgrade despite the pause')]
     ],
     forAuthors: it => [[it.supersede(), it.resume()]],
     effects: { approve: 'This peer upgrades, although the version has failed or is inconclusive at other peers.' }
@@ -98,8 +98,10 @@ const waits = {
   machine: {
     blocks: true,
     says: isBlocked,
-    remedy: () => [['give the machine what it lacks']],
-    forAuthors: it => [['give the machine what it lacks', it.supersede('ask for less in a release with %')]]
+    remedy: () => [['provide the missing resource on the machine']],
+    forAuthors: it => [
+      ['provide the missing resource on the machine', it.supersede('lower the requirements in a release with %')]
+    ]
   },
   steps: {
     blocks: true,
@@ -111,7 +113,7 @@ const waits = {
     says: it => `${it.name} waits for its configuration: ${it.why}`,
     // The cause names the command with the missing value.
     remedy: it => [
-      [run('the peer then goes on by itself', 'service config --set <name>')],
+      [run('the peer then continues by itself', 'service config --set <name>')],
       [listRequests(it, '% shows the requested grants')]
     ],
     forAuthors: it => [
@@ -135,7 +137,7 @@ const waits = {
     blocks: true,
     remedy: it => [
       ['remove the cause; the peer then tries again by itself'],
-      [it.phase === 'waiting' && run('% at that peer tries at once', 'peer rehearse')]
+      [it.phase === 'waiting' && run('% at that peer retries immediately', 'peer rehearse')]
     ]
   },
   attempt: {
@@ -161,7 +163,9 @@ const waits = {
   settled: { remedy: it => [['let the program finish its work', it.goNow('interrupt it with %')]] },
   window: { remedy: () => [[run('set other windows with %', 'peer policy windows')]] },
   group: {
-    remedy: () => [['bring the missing members of its group back', run('take them out with %', 'member group')]]
+    remedy: () => [
+      ['bring the missing members of its group back', run('remove them from the group with %', 'member group')]
+    ]
   },
   verdict: {
     remedy: it => [[it.approve('keep the version with %'), it.rollBack('roll it back with %')]],
@@ -182,7 +186,7 @@ const inconclusive = {
       ]
     ],
     forAuthors: it => [
-      ['the old release serves on there'],
+      ['that peer still runs the old release'],
       fix(it),
       [it.resume('to accept the difference at all peers, run %')]
     ],
@@ -192,7 +196,7 @@ const inconclusive = {
     says: saysInconclusive,
     remedy: it => [[it.repair('a repair replaces it'), it.approve('% accepts this loss at one peer')]],
     forAuthors: it => [
-      ['the old release serves on there, with all its data'],
+      ['that peer still runs the old release, with all its data'],
       fix(it),
       ['if the loss is intended, release the same code again with --drops <name>']
     ],
@@ -255,14 +259,14 @@ const table = {
   failsCalls: {
     says: it => `${it.name} is committed here, and then failed with real calls: ${it.why}`,
     remedy: it => [
-      ['this ends when the figures recover'],
+      ['this problem clears when the measurements recover'],
       [it.repair(), it.revert()],
-      [it.retry('if you have removed the cause, % counts the calls anew')],
-      [it.approve('if the figures are normal, % accepts them')]
+      [it.retry('if you have removed the cause, % resets the count of failed calls')],
+      [it.approve('if these measurements are normal, % accepts them')]
     ],
     effects: {
-      resume: 'This peer forgets the failed calls, and counts anew.',
-      approve: 'This peer accepts the figures, and stops judging the version.'
+      resume: 'This peer resets its count of failed calls.',
+      approve: 'This peer accepts the measurements, and stops monitoring the version.'
     }
   },
   leftOut: { says: it => `${it.name} is not served here until the upgrade, because ${it.why}`, remedy: () => [] },
@@ -273,14 +277,14 @@ const table = {
       `${it.name} is still served here, but a command has no effect if its simulation object fails: ${it.why}`,
     remedy: it => [
       [
-        it.repair('mend the twin or simulation object and publish it with %'),
+        it.repair('fix the twin or simulation object and publish it with %'),
         run(`stop serving version ${it.version} with %`, `peer retire ${it.version}`)
       ]
     ]
   },
   retiredAfterFailure: {
     says: it => `${it.name} is no longer served here, after a failure of its simulation object: ${it.why}`,
-    remedy: it => [['upgrade its callers'], [run('% ends this report', `peer retire ${it.version}`)]]
+    remedy: it => [['upgrade its callers'], [run('% clears this problem', `peer retire ${it.version}`)]]
   },
 
   // The authors' documents keep the peer from the version.

@@ -31,7 +31,7 @@ describe('a ticket', () => {
       const other = ticket[at] === 'A' ? 'B' : 'A'
       expect(() => parseTicket(ticket.slice(0, at) + other + ticket.slice(at + 1))).toThrow(InstarError)
     }
-    expect(() => parseTicket(ticket.slice(0, -3))).toThrow(/copy the whole ticket again/)
+    expect(() => parseTicket(ticket.slice(0, -3))).toThrow(/copy the whole line again/)
   })
 
   it('is not created for an invalid network id', () => {

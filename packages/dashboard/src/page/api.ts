@@ -48,7 +48,7 @@ export async function ask<T>(path: string, body?: object): Promise<T> {
     signal,
     ...(body !== undefined && { method: 'POST', body: JSON.stringify(body) })
   }).catch(() => {
-    throw new Error(signal.aborted ? 'The peer does not answer in time.' : 'Check that `instar open` still runs.')
+    throw new Error(signal.aborted ? 'The peer does not respond in time.' : 'Check that `instar open` still runs.')
   })
   const answer: unknown = await response.json()
   if (!response.ok) throw new Error((answer as { error: { message: string } }).error.message)

@@ -132,7 +132,7 @@ export function PeerView({ id }: { id: string }) {
     State: why.self && stateBytes !== undefined && sizeWords(stateBytes),
     Groups: peer.groups.join(', '),
     Labels: labelsOf(peer),
-    'End of certificate': certificate?.expires && <Relative at={certificate.expires} />,
+    'Certificate expiry': certificate?.expires && <Relative at={certificate.expires} />,
     Instar: <Words text={peer.instar} />,
     Id: <code>{id}</code>
   }
@@ -152,12 +152,12 @@ export function PeerView({ id }: { id: string }) {
           ) : (
             <Card title="Calls, errors and log">
               <p class="muted">
-                A peer keeps these to itself. To see them, run <code>instar open</code> at {nameOf(id)}.
+                A peer does not share these. To see them, run <code>instar open</code> at {nameOf(id)}.
               </p>
             </Card>
           )}
         </div>
-        <Card title={why.self ? 'This peer' : 'As it has announced'}>
+        <Card title={why.self ? 'This peer' : 'From its last announcement'}>
           <Facts of={facts} />
         </Card>
       </div>
@@ -180,7 +180,7 @@ function Versions({ why }: { why: Why }) {
   ])
   return (
     <Card title="Pending and old versions">
-      <Table head={['Release', 'Where it stands']} rows={rows} empty="No version is pending." />
+      <Table head={['Release', 'Status']} rows={rows} empty="No version is pending." />
     </Card>
   )
 }
@@ -212,7 +212,7 @@ function Calls({ why: { faults, output } }: { why: Why }) {
         <Table
           head={['Version', 'Calls', 'Errors', 'Disallowed', 'Pause at the upgrade']}
           rows={calls}
-          empty="The service has had no call yet."
+          empty="The service has received no call yet."
         />
       </Card>
       {(errors.length > 0 || output) && (
@@ -257,13 +257,13 @@ function Log() {
     )
   const choice = (
     <label>
-      <input type="checkbox" checked={withPeer} onChange={() => setWithPeer(!withPeer)} /> With the peer's own lines
+      <input type="checkbox" checked={withPeer} onChange={() => setWithPeer(!withPeer)} /> Include the peer's own log
     </label>
   )
   return (
     <Card title="Log of the service" aside={choice}>
       {lines.length === 0 ? (
-        <p class="muted">The service has printed nothing lately.</p>
+        <p class="muted">The service has printed nothing recently.</p>
       ) : (
         <pre tabIndex={0}>{lines.join('\n')}</pre>
       )}

@@ -89,7 +89,7 @@ export class Idempotency {
     } else {
       const why =
         outcome === undefined
-          ? 'it was interrupted, or its answer was too large to keep'
+          ? 'it was interrupted, or its response was too large to store'
           : 'this peer has since rolled back to an earlier version, which may have undone it'
       const message = `The request with this Idempotency-Key was sent before, but ${why}. Read the data to see whether it took effect.`
       throw new CallError('AnswerTooOld', { message, executed: 'unknown' })
@@ -101,7 +101,7 @@ export class Idempotency {
     const age = head.headers['instar-retry-age']
     if (age === undefined || !this.#store.hasEvictedWithin(caller, Number(age) + transitMs)) return
     const message =
-      'This peer may have forgotten the Idempotency-Key. Read the data to see whether the request took effect.'
+      'This peer may have evicted the Idempotency-Key. Read the data to see whether the request took effect.'
     throw new CallError('SessionLost', { message, executed: 'unknown' })
   }
 

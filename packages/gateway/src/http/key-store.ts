@@ -53,7 +53,7 @@ export class KeyStore {
     const damaged = (file: string, what: string) =>
       new InstarError(
         'DataDirectoryDamaged',
-        `${file} is damaged (${what}): restore the data directory from a backup, or delete ${path} to forget all Idempotency-Keys.`
+        `${file} is damaged (${what}): restore the data directory from a backup, or delete ${path} to discard all Idempotency-Keys.`
       )
     return new KeyStore(await ReopeningDatabase.open(path, damaged), keysMax, running)
   }

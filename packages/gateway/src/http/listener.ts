@@ -290,7 +290,7 @@ export class Listener {
   #errorOf(thrown: unknown): CallError | Refusal {
     if (thrown instanceof CallError || thrown instanceof Refusal) return thrown
     this.#init.log.warn({ err: thrown }, `an HTTP request has failed: ${messageOf(thrown)}`)
-    const message = 'The peer could not answer the request. Its log has the reason.'
+    const message = 'The peer could not handle the request. Its log has the reason.'
     return new CallError('OutOfContract', { message, executed: 'unknown' })
   }
 
@@ -327,7 +327,7 @@ export class Listener {
         keys
           ?.forget(toCallerName({ kind: 'http', token: name }))
           .catch((thrown: unknown) =>
-            log.warn(`the stored answers of token ${name} were not deleted: ${messageOf(thrown)}`)
+            log.warn(`the stored responses of token ${name} were not deleted: ${messageOf(thrown)}`)
           )
   }
 }

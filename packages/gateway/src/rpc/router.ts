@@ -118,7 +118,7 @@ export function routeCall(
   const { version } = header
   const { divergedAt } = routes
   if (divergedAt !== undefined && version >= divergedAt) {
-    const message = `this peer has committed a version ${divergedAt} that the root role decided against, so it answers no call at ${divergedAt} or above: ${servedText(routes)}`
+    const message = `this peer has committed a version ${divergedAt} that the root role decided against, so it serves no call at ${divergedAt} or above: ${servedText(routes)}`
     return { refusal: new CallError('Diverged', describe(routes, message)), news: false }
   }
   const route = routes.entries.find(each => each.version === version)
@@ -126,7 +126,7 @@ export function routeCall(
   if (header.chainId !== undefined && header.chainId !== route.chainId) {
     // The caller has a different descriptor for the same version number (R20). Both peers exchange descriptors as evidence of the fork, and
     // refuse each other's calls.
-    const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call at it or above is answered`
+    const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call to that version or a later one is served`
     return { refusal: new CallError('Diverged', describe(routes, message)), news: true }
   }
   if (header.className !== route.className) {

@@ -12,7 +12,7 @@ import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef, type FileRange
 
 /** A message names at most this many runs of consecutive chunks. */
 export const runsMax = 2000
-/** The size limit of a request, an offer or the first line of a piece. */
+/** The size limit of a request for a bundle, of an offer, or of the first line of a piece. */
 export const messageBytesMax = 64 * 1024
 const windowLog = 25
 

@@ -144,7 +144,7 @@ export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
   setTimeout(() => {
     if (node.status !== 'started' || node.getConnections(peer).length > 0) return
     node.peerStore.delete(peer).catch((thrown: unknown) => {
-      log.debug({ peer: peer.toString(), cause: messageOf(thrown) }, 'could not forget a peer')
+      log.debug({ peer: peer.toString(), cause: messageOf(thrown) }, 'could not remove a peer from the peer store')
     })
   }, forgetAfterMs).unref()
 }

@@ -51,7 +51,7 @@ export const pingLimits = limits({
   /** The maximum number of pings per round to clients and strangers. A ping costs about a millisecond. */
   perRoundMax: 20,
   /**
-   * A connection is closed if no byte at all arrives for this long after a ping. The answer itself may wait behind other data. The time is
+   * A connection is closed if no byte at all arrives for this long after a ping. The pong itself may wait behind other data. The time is
    * longer than a round, so that the other end's pings keep a busy connection alive.
    */
   silenceMs: 12_000,
@@ -60,7 +60,7 @@ export const pingLimits = limits({
 })
 
 export const rollCallLimits = limits({
-  /** The maximum size of a message. It has room for the names of all members. */
+  /** The maximum size of a message. The names of all members fit into one message. */
   messageBytesMax: 640 * 1024,
   /** The rate limit for messages from one peer, in bytes per second. Each message counts `messageCostBytes` more than its names. */
   bytesPerSecond: 32 * 1024,
@@ -158,7 +158,7 @@ export const syncLimits = limits({
   servedLongMs: 5000,
   /**
    * The rate limit for sync exchanges started by one peer: average per minute, and burst size. A correct peer syncs once a minute, and
-   * whenever it learns something new.
+   * whenever it receives an update.
    */
   servedPerMinute: 120,
   servedAtOnce: 60,
@@ -173,14 +173,14 @@ export const syncLimits = limits({
   /** The maximum bytes and pages received in one sync exchange. The next exchange fetches the rest. */
   pulledBytesMax: 64 * mebibyte,
   pagesMax: 1000,
-  /** Above this many members, neighbours compare rosters with a peer in turn, and a sync for documents runs beside them. */
+  /** Above this many members, neighbours compare rosters with a peer one at a time, while a sync for documents runs in parallel. */
   smallRosterMax: 200,
   /** A neighbour loses its turn if its page takes longer than `turnMs`. No neighbour waits longer than `turnWaitMs` for its turn. */
   turnMs: 1000,
   turnWaitMs: 6000,
-  /** A sync earns one further exchange for this many different members of which it has brought news. */
+  /** A sync may run one further exchange each time it has delivered new announcements of this many different members. */
   membersPerExchange: 8,
-  /** The time between two syncs that missed gossip causes. It grows with the roster, from the first value to the second. */
+  /** The interval between the syncs that repair missed gossip. It grows with the roster, from the first value to the second. */
   repairMinMs: 100,
   repairMaxMs: 2000,
   /** The timeouts for a sync message of which almost nothing arrives, and for a whole sync exchange. */
@@ -199,7 +199,7 @@ export const syncLimits = limits({
 export const bundleLimits = limits({
   /** The maximum number of bundle streams per peer. Each download uses one stream. Above the limit, the peer's oldest stream is closed. */
   streamsPerPeerMax: 4,
-  /** The maximum number of requests for bundles that are served concurrently: per peer, and in total. Further requests are answered with `Busy`. */
+  /** The maximum number of requests for bundles that are served concurrently: per peer, and in total. Further requests get `Busy`. */
   servingPerPeerMax: 8,
   servingMax: 64,
   /**
@@ -208,7 +208,7 @@ export const bundleLimits = limits({
    */
   waitingBytesPerPeerMax: 8 * mebibyte,
   waitingBytesMax: 64 * mebibyte,
-  /** The maximum size of a piece of a bundle: as it travels, unpacked, and the part of an older bundle that a delta may use. */
+  /** The maximum size of a piece of a bundle: in transit, unpacked, and for the part of an older bundle that a delta may use. */
   pieceBytesMax: mebibyte,
   unpackedBytesMax: 8 * mebibyte,
   dictionaryBytesMax: 16 * mebibyte,

@@ -354,7 +354,7 @@ export class Overlay {
    * long.
    */
   ban(peer: string, reason: string, forMs: number = banLimits.liarMs): void {
-    this.#init.log.warn({ peer, reason }, 'banned a peer that broke a rule')
+    this.#init.log.warn({ peer, reason }, 'banned a peer for a protocol violation')
     this.#limiter.bans.add(peer, reason, forMs)
     this.#hangUp(peer)
   }

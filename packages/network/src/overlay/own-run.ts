@@ -129,12 +129,12 @@ export class RunRecord {
   }
 }
 
-const choice = 'Stop one of the two for good, then run `instar resume --local` at the other one.'
+const choice = 'Stop one of the two permanently, then run `instar resume --local` at the other one.'
 
 const problems: Readonly<Record<CopyStanding, string | undefined>> = {
   alone: undefined,
   first: `A copy of this peer runs, with the same identity and its own state. This peer started first, so it accepts calls that change the state; the copy refuses them. ${choice}`,
   second: `This peer is a copy of another running peer, with the same identity and its own state. It started later, so it takes no commands. ${choice}`,
   dismissed:
-    'The operator has chosen another copy of this peer, so this one takes no commands: stop it for good. `instar resume --local` would choose this one instead.'
+    'The operator has chosen another copy of this peer, so this one takes no commands: stop it permanently. `instar resume --local` would choose this one instead.'
 }

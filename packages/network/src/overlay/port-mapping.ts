@@ -60,7 +60,7 @@ export class PortMapping {
     const client = upnpNat({ description: 'Instar', autoRefresh: false, ttl: 3_600_000 })
     for await (const router of client.findGateways({ signal: this.#limit(), searchInterval: 1000 }))
       if (router.family === 'IPv4') return router
-    throw new Error('no router answers to UPnP (IGD version 2)')
+    throw new Error('no router responds to UPnP (IGD version 2)')
   }
 
   #limit(): AbortSignal {

@@ -66,7 +66,7 @@ export class Reservations {
     const relay = connection.remotePeer.toString()
     this.#relays.set(relay, [])
     const outcome = await request(connection).catch((thrown: unknown) => {
-      log.debug({ relay, cause: messageOf(thrown) }, 'could not reserve a place at a relay')
+      log.debug({ relay, cause: messageOf(thrown) }, 'could not get a reservation at a relay')
       return (thrown as Error).name === 'UnsupportedProtocolError' ? ('late' as const) : ('soon' as const)
     })
     if (typeof outcome === 'string' || connection.status !== 'open') {

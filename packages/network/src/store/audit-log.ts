@@ -66,7 +66,7 @@ function damaged(head: AuditHead, what: string, text: string): Pick<Found, 'head
   return {
     head,
     mark: { event: 'damaged', what, flaw: text },
-    problem: `The audit log is not what this peer wrote (${what}: ${text}). The log continues in a new file; \`instar log --check\` shows the damaged place.`
+    problem: `The audit log is not what this peer wrote (${what}: ${text}). The log continues in a new file; \`instar log --check\` shows the damaged line.`
   }
 }
 

@@ -39,7 +39,7 @@ async function storedHead(path: string): Promise<AuditHead | undefined> {
   const { Store } = await import('./store.js')
   const store = await Store.open(path).catch((thrown: unknown) => {
     if (!isLocked(thrown)) throw toDiskError(path, thrown)
-    const message = `${path} is in use by a peer that is starting, stopping or not answering: try again when it runs or has ended.`
+    const message = `${path} is in use by a peer that is starting, stopping or not responding: try again when it runs or has ended.`
     throw new InstarError('DataDirectoryInUse', message, { detail: { path }, cause: thrown })
   })
   return closing(store, () => store.readAuditHead())

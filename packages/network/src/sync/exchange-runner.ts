@@ -139,7 +139,7 @@ export class ExchangeRunner {
   pullOnClaim(peer: string, purpose?: Purpose): Promise<Heads> {
     if (!this.#doubts.has(peer)) return this.pullFrom(peer, purpose)
     this.#init.refusals?.count('sync', 'EmptyClaim', peer)
-    const message = `Peer ${peer} recently claimed to have new documents but sent none, so it is asked again later.`
+    const message = `Peer ${peer} recently claimed to have new documents but sent none, so the next sync with it is delayed.`
     return Promise.reject(new InstarError('Unreachable', message))
   }
 

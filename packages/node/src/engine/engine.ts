@@ -131,7 +131,7 @@ export class Engine {
     if (fact.fact === 'announcement' && isSameWake && result.effects.every(({ effect }) => effect === 'wake'))
       return this.#reportChangeSoon()
     if (!result.isSettled)
-      this.#init.log.warn('the versions changed too often for one step; the peer goes on in a moment')
+      this.#init.log.warn('the versions changed too often for one step; the peer continues shortly')
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
     clearTimeout(this.#wake)

@@ -173,9 +173,7 @@ export async function createNetworkParts(foundation: Foundation) {
     await sync.pullOnClaim(peer)
   }
   const pullInBackground = (peer: string): void =>
-    void pullFrom(peer).catch((thrown: unknown) =>
-      log.debug({ err: thrown, peer }, 'nothing could be pulled from a peer')
-    )
+    void pullFrom(peer).catch((thrown: unknown) => log.debug({ err: thrown, peer }, 'could not sync with a peer'))
   const histories = new HistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
   events.on('announcement', ({ peer, running, versions }) => {
     if (histories.differs([running, ...versions]) && overlay.connected().has(peer)) histories.refused(peer)

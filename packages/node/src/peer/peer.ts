@@ -198,7 +198,7 @@ export class Peer extends PeerEventTarget {
         .flatMap(({ name, isPublic }) => (isPublic ? `--public for the ${name.replace('.', ' ')}` : []))
     ].map(
       name =>
-        `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1, or a private address in a container). Make sure that it asks local callers for a password.`
+        `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1, or a private address in a container). Make sure that the service requires a password from local callers.`
     )
     const keys =
       'With selfUpdate and --online-keys, the authors can publish code that reads these keys. Update this peer by hand instead: --set selfUpdate=false.'

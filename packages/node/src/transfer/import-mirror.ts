@@ -125,7 +125,7 @@ async function carryAnnouncements({ peer, mirror, nowMs }: ImportMirrorInit): Pr
   if (bytes === undefined) return 0
   const { data } = announcementsSchema.safeParse(maybeParseJson(Buffer.from(bytes).toString()))
   if (data === undefined)
-    throw fileRefused('announcements.json', `it is no list of at most ${carriedAnnouncementsMax} announcements`)
+    throw fileRefused('announcements.json', `it is not a list of at most ${carriedAnnouncementsMax} announcements`)
   const aged = data.announcements.map(({ envelope, ageMs }) => ({
     envelope: new Uint8Array(Buffer.from(envelope, 'base64')),
     ageMs: ageMs + Math.max(0, Math.round(nowMs - data.madeMs))

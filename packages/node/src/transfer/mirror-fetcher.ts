@@ -180,10 +180,10 @@ const missingStatus = [403, 404, 410]
 
 function assertSuccess(status: number, url: URL): void {
   if (status >= 300 && status < 400) {
-    throw fileRefused(url.href, 'it answers with a redirect, which is not followed; give the address that it leads to')
+    throw fileRefused(url.href, 'it responds with a redirect, which is not followed; give the address that it leads to')
   }
   if (status !== 200) {
-    throw new InstarError('Unreachable', `The mirror answers ${url.href} with status ${status}; try again later.`)
+    throw new InstarError('Unreachable', `The mirror responds to ${url.href} with status ${status}; try again later.`)
   }
 }
 

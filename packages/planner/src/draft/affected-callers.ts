@@ -78,7 +78,7 @@ export function askAboutEndedVersions(
   })
   const version = Math.max(0, ...ended)
   if (version <= ends) return []
-  const text = `Peers still serve version ${version} with a twin or another simulation object that cannot follow this release. May the release end that version and all older ones, so that their callers get Retired? Otherwise wait until they are retired, or write this upgrade as a twin.`
+  const text = `Peers still serve version ${version} with a twin or another simulation object that cannot follow this release. May the release retire that version and all older ones, so that their callers get Retired? Otherwise wait until they are retired, or write this upgrade as a twin.`
   return [{ text, answer: { ends: version } }]
 }
 
@@ -109,7 +109,7 @@ function cutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass)
     const date = upgradeAt(log, lineage, version)?.retirement.notAfter
     if (date !== undefined)
       return [
-        `${calls}. The --retire-by of version ${version} cuts these calls off from ${date}: ${advice} before then.`
+        `${calls}. The --retire-by of version ${version} makes these calls fail from ${date}: ${advice} before then.`
       ]
   }
   return []
@@ -182,7 +182,7 @@ function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonl
     )
     const classes = classesThatCall(log, upgrade.newClass, low, high)
     const named = classes.length === 0 ? '' : `, including ${classes.join(' and ')},`
-    return `Callers of ${upgrade.newClass} at ${low === high ? `version ${low}` : `the versions ${low} to ${high}`}${named} do not get this patch: a twin answers them with code of version ${code.version}. To replace it, list the mended upgrade in the class's \`simulations\`.`
+    return `Callers of ${upgrade.newClass} at ${low === high ? `version ${low}` : `the versions ${low} to ${high}`}${named} do not get this patch: a twin serves them with code of version ${code.version}. To replace it, list the fixed upgrade in the class's \`simulations\`.`
   })
 }
 

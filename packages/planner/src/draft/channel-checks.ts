@@ -138,7 +138,11 @@ export function baseQuestions(
       ? !canTakeOver(log, [base], stable)
       : transformsAfter(log, base, [stable]).some(each => each > newest)
     return hasMovedOn && supersedes.length === 0
-      ? ask(`The channel ${stableChannel} has moved on since version ${base} of the channel ${channel}`, stable, base)
+      ? ask(
+          `The channel ${stableChannel} has had further changes since version ${base} of the channel ${channel}`,
+          stable,
+          base
+        )
       : []
   })
 }

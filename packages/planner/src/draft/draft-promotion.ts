@@ -138,7 +138,7 @@ function fixQuestions(
     const isContained = [release, promotedVersionOf(log, release)].some(each => ancestry.includes(each ?? 0))
     if (answered.includes(base) || isContained) return []
     return {
-      text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion TAKES AWAY the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,
+      text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion REMOVES the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,
       answer: { reads: [base] }
     }
   })

@@ -78,7 +78,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
     const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, had, modules, place, base })
     assertTransformIsForStable(draft.log)
     const ofTransforms = undecidedSourceVersions(draft.log, bases, decided).map(({ sourceVersion, cause }) => ({
-      text: `${cause} Which module upgrades from version ${sourceVersion}? If your code takes that data as it is, write --reads ${sourceVersion} instead.`,
+      text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
       answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
     }))
     const questions = [
@@ -263,7 +263,7 @@ function changeHints({ descriptor, log }: Draft, status: PeerStatus): string[] {
     // The check of a release belongs to its own code. The running code may answer that path with an error for ever.
     const late = (key: string): string =>
       key === 'settled'
-        ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer asks the version that it runs.`
+        ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer uses the check of the version that it currently runs.`
         : ''
     return Object.keys({ ...before, ...after })
       .filter(key => !isSameJson(before[key], after[key]))

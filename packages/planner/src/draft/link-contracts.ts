@@ -83,7 +83,7 @@ export function assertNotRepeated(log: VersionLog, { facts, built, source }: Bui
   )
   if (version === undefined) return
   throw badInput(
-    `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To mend that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
+    `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To fix that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
   )
 }
 

@@ -75,7 +75,7 @@ function recordedNamesOf(files: Steps['files'], earlier: readonly Steps[], answe
     if (Object.hasOwn(files, file) && name !== undefined) return [file, name] as const
     throw badInput(
       Object.hasOwn(files, file)
-        ? `${word} is neither an earlier step nor a version with --migrate: correct --had. If all data has had ${file}, write --had ${file}=1.`
+        ? `${word} is neither an earlier step nor a version with --migrate: correct --had. If ${file} has already run on all data, write --had ${file}=1.`
         : `The folder of --migrations has no file ${file}: correct --had.`
     )
   })
@@ -113,7 +113,7 @@ export function stepQuestions(log: VersionLog, choices: RepairOptions, shipped: 
       : sortSteps(Object.keys(steps.files)).filter(each => !Object.hasOwn(had, each))
     const old = open.filter(name => shipped.includes(name) && !earlier.some(each => Object.hasOwn(each.files, name)))
     const ofShipped = {
-      text: `The previous release already had the files of ${stepWords(old)}. Has all data had them? If they must run, write --had none.`,
+      text: `The previous release already had the files of ${stepWords(old)}. Have they already run on all data? If they must run, write --had none.`,
       answer: { had: Object.fromEntries(old.map(each => [each, '1'])) }
     }
     return (
@@ -162,11 +162,11 @@ function renamingQuestion(
   const versions = log.map(each => each.version).filter(each => removed.includes(stepOfVersion(each)))
   if (versions.length > 0)
     return {
-      text: `Version ${versions.join(' and version ')} converted the data with --migrate, and this release brings ${added}. Has the data already had some of these files? Give --had <file>=<version> for each of them, with the version 1 if all data has had it. If a version has no file, add --had none.`,
+      text: `Version ${versions.join(' and version ')} converted the data with --migrate, and this release brings ${added}. Have some of these files already run on the data? Give --had <file>=<version> for each of them, with the version 1 if the file has run on all data. If a version has no file, add --had none.`,
       answer: { had: Object.fromEntries(versions.map(each => [`<file-of-${each}>`, String(each)])) }
     }
   return {
-    text: `This release lacks ${stepWords(removed)}, and has ${added}. Are these different changes, so that data may get both? If you have renamed a step, write --had <new name>=<old name>.`,
+    text: `This release lacks ${stepWords(removed)}, and has ${added}. Are these different changes, so that both may run on the same data? If you have renamed a step, write --had <new name>=<old name>.`,
     answer: { had: { [otherSteps]: 'none' } }
   }
 }

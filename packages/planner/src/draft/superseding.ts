@@ -233,7 +233,7 @@ export function undecidedSourceVersions(
         ? parents.flatMap(each => transformsAfter(log, each, [sourceVersion]))
         : transformsAfter(log, sourceVersion, reverted)
     if (had === undefined) return []
-    const cause = `Peers with version ${sourceVersion} may have had the transform of version ${had}, which this release could repeat.`
+    const cause = `Peers with version ${sourceVersion} may already have run the transform of version ${had}, which this release could repeat.`
     return { sourceVersion, cause }
   })
 }

@@ -184,7 +184,7 @@ function leftBehind(log: VersionLog, at: PeerProgress, version: number): Obstacl
   const code = isRevert && version === log.length ? 'notReverted' : 'noUpgrade'
   // An operator may take any time to approve, as with a manual schedule.
   if (code === 'notReverted' && there?.code === 'approval') return undefined
-  const reason = there?.reason ?? (isRevert ? 'it has not answered' : `version ${version} has no upgrade from it`)
+  const reason = there?.reason ?? (isRevert ? 'it has not responded' : `version ${version} has no upgrade from it`)
   const error = `Peer ${shortPeer(at.peer)} stays at version ${at.running}: ${reason}`
   return { ...toObstacle(log, at, { code, version }, error), patience: 1, isLocal: true }
 }

@@ -110,7 +110,7 @@ export function stepHints(log: VersionLog, status: PeerStatus): string[] {
       ...(changed.length === 0
         ? []
         : [
-            `the data has already had ${stepWords(changed)}, so your changes to that code do NOT run. To mend that data, add a step`
+            `${stepWords(changed)} has already run on the data, so your changes to that code do NOT run. To repair that data, add a step`
           ])
     ].map(words => ({ peer, words }))
   )
@@ -180,7 +180,7 @@ function neededUpdateAt(
   )
   const next = updates.findLast(({ release }) => !skipsSeries(release, instar))
   return next !== undefined && updates.some(({ release }) => canRun(stop.descriptor.runtime, release))
-    ? `${cause} The update in version ${next.version} is on its way there.`
+    ? `${cause} The update in version ${next.version} is being rolled out there.`
     : `${cause} Publish it with instar release --instar <archive>.`
 }
 

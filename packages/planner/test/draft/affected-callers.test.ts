@@ -45,10 +45,10 @@ describe('the plan', () => {
 
   it.each<[string, Version[], number[]?]>([
     [
-      'The class Mail calls the contract of Shop from version 1. The --retire-by of version 2 cuts these calls off from 2031',
+      'The class Mail calls the contract of Shop from version 1. The --retire-by of version 2 makes these calls fail from 2031',
       [{ ...twin('b'), ...dated }]
     ],
-    ['The --retire-by of version 3 cuts', [direct('b'), dated]],
+    ['The --retire-by of version 3 makes these calls fail', [direct('b'), dated]],
     [
       'cannot serve at version 2. These calls fail until you release a Mail that calls the current contract.',
       [{ contract: 'b' }]
@@ -65,7 +65,7 @@ describe('the plan', () => {
     ['at the versions 1 to 2, including Mail and Bank,', [calling(1, 'Bank'), twin('b'), patch]],
     ['at the versions 1 to 2, including Mail,', [direct('b'), twin('c'), patch]],
     ['at version 2 do not get this patch', [direct('b'), twin('c'), patch], [2]],
-    ['a twin answers them with code of version 3', [twin('b'), mendsTwin, patch]]
+    ['a twin serves them with code of version 3', [twin('b'), mendsTwin, patch]]
   ])('warns: %s', (words, later, lows = [1]) => {
     expect(warn(later, lows)).toEqual([containing(words)])
   })

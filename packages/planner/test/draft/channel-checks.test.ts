@@ -100,9 +100,9 @@ describe('a release for another channel', () => {
       1
     ],
     ['Version 3 is halted: too slow', [first, patch, patch], 3, { halted: [3] }, 2, 3],
-    ['The channel stable has moved on since version 2 of the channel beta', movedOn, 2, {}, 3, 2],
+    ['The channel stable has had further changes since version 2 of the channel beta', movedOn, 2, {}, 3, 2],
     [
-      'The channel stable has moved on since version 3 of the channel beta',
+      'The channel stable has had further changes since version 3 of the channel beta',
       [folder, folder, beta(2), stable(2, { includes: [3] })],
       3,
       {},

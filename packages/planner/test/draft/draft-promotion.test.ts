@@ -135,7 +135,7 @@ describe('a promotion', () => {
   it('asks before it takes a fix away, and accepts --reads or --from', async () => {
     const versions = [folder, beta(1), stable(1)]
     await expect(promote(2, versions)).rejects.toMatchObject(
-      asking('Version 2 was not built on version 3 of the channel stable, so the promotion TAKES AWAY', '--reads 3')
+      asking('Version 2 was not built on version 3 of the channel stable, so the promotion REMOVES', '--reads 3')
     )
     for (const answer of [{ reads: [3] }, { from: [{ version: 3 }] }])
       expect(listUpgrades(await promote(2, versions, answer))).toEqual(['3 v2.mjs', '2 v2.mjs'])

@@ -214,7 +214,7 @@ describe('a folder', () => {
       shipped: ['1-a']
     }))
     await expect(release([folder], [{ entry: './shop', readProgram }])).rejects.toMatchObject(
-      asking('Has all data had them?', '--had 1-a=1')
+      asking('Have they already run on all data?', '--had 1-a=1')
     )
     expect(readProgram).toHaveBeenCalledOnce()
   })
@@ -302,12 +302,12 @@ describe('the plan', () => {
     [
       {},
       { settled: '/b' },
-      '`settled` changes from the default to "/b". This upgrade does not wait, because a peer asks the version that it runs.'
+      '`settled` changes from the default to "/b". This upgrade does not wait, because a peer uses the check of the version that it currently runs.'
     ],
     [
       { settled: '/a' },
       { settled: '/b' },
-      '`settled` changes from "/a" to "/b". This upgrade uses the old check, because a peer asks the version that it runs.'
+      '`settled` changes from "/a" to "/b". This upgrade uses the old check, because a peer uses the check of the version that it currently runs.'
     ]
   ])('lists a setting that differs from the live peers of the channel: $2', async (program, settings, words) => {
     const peers = [peerAt(1), peerAt(1), silent(peerAt(1)), testerAt(1)]

@@ -131,7 +131,7 @@ describe('a transform', () => {
   })
   const repeated = (version: number, sourceVersion: number) => ({
     sourceVersion,
-    cause: `Peers with version ${sourceVersion} may have had the transform of version ${version}, which this release could repeat.`
+    cause: `Peers with version ${sourceVersion} may already have run the transform of version ${version}, which this release could repeat.`
   })
 
   it.each<[string, Version[], number[], Array<{ sourceVersion: number }>]>([

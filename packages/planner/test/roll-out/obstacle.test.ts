@@ -184,7 +184,7 @@ describe('a peer without an upgrade', () => {
       [{ version: 2, phase: 'rollingBack', code: 'rollbackFailed', reason: 'the rollback failed' }],
       '--from 2=<module>'
     ],
-    ['it has not answered', [toSnapshot], [], 'Release a fix'],
+    ['it has not responded', [toSnapshot], [], 'Release a fix'],
     [
       'it has no snapshot',
       [toSnapshot],

@@ -80,7 +80,7 @@ describe('the plan of the steps', () => {
       [withSteps('1-a'), mended],
       { peers: [peerAt(2), failedAt(2)] },
       [
-        'At …ada, the data has already had the step 1-a, so your changes to that code do NOT run.',
+        'At …ada, the step 1-a has already run on the data, so your changes to that code do NOT run.',
         'At …ben, this release runs the step 1-a.'
       ]
     ],
@@ -88,13 +88,13 @@ describe('the plan of the steps', () => {
       'counts a step that a revert has left in the data',
       [withSteps('1-a'), { supersedes: [2], reverts: true }, mended],
       { peers: [peerAt(3, { extraSteps: ['1-a'] }), peerAt(3)] },
-      ['At …ada, the data has already had the step 1-a', 'At …ben, this release runs the step 1-a.']
+      ['At …ada, the step 1-a has already run on the data', 'At …ben, this release runs the step 1-a.']
     ],
     [
       'compares a step with the release that the member runs',
       [withSteps('1-a'), mended, mended],
       { peers: [peerAt(2), peerAt(3)] },
-      ['At …ada, the data has already had']
+      ['At …ada, the step 1-a has already run']
     ],
     [
       'takes a deleted step from the last release that has it',
@@ -159,7 +159,7 @@ describe('a member of Instar 0.3.0', () => {
 
   it.each<[string, Version[], string]>([
     ['without an update', [], publish],
-    ['with an update behind the version', [update('0.4.0')], 'The update in version 3 is on its way'],
+    ['with an update behind the version', [update('0.4.0')], 'The update in version 3 is being rolled out'],
     ['with too old an update', [update('0.3.1')], publish],
     ['with an update that skips a series', [update('0.3.0'), update('0.5.0')], publish],
     ['with several updates', [update('0.3.1'), update('0.4.0'), update('0.5.0')], 'The update in version 4'],

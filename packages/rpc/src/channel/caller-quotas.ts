@@ -12,8 +12,8 @@ const defaultCallerLimits = Object.freeze({
    */
   servingAllMax: 8192,
   /**
-   * Maximum bytes held for one caller: arguments of running calls, unsent answers and incomplete frames. If a caller exceeds the limit by
-   * not reading its answers, its channels are closed.
+   * Maximum bytes held for one caller: arguments of running calls, unsent responses and incomplete frames. If a caller exceeds the limit by
+   * not reading its responses, its channels are closed.
    */
   bytesMax: 128 * mebibyte,
   /** Maximum bytes held for all callers together. Above this limit, the caller that uses the most bytes loses its channels. */

@@ -6,7 +6,7 @@ export const defaultChannelLimits = Object.freeze({
   frameBytesMax: 4 * 1024 * 1024 + 2048,
   /** Maximum number of concurrent incoming calls. Further calls fail with `Busy`. */
   servingMax: 1024,
-  /** Maximum number of outgoing calls that await an answer. Further calls fail with `Busy` and are not sent. */
+  /** Maximum number of outgoing calls that await a response. Further calls fail with `Busy` and are not sent. */
   pendingMax: 4096,
   /** Maximum unsent bytes. Above this limit, outgoing calls fail with `Busy` and the channel stops reading. */
   queuedBytesMax: 16 * 1024 * 1024,

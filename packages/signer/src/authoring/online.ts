@@ -124,7 +124,7 @@ function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', online
   if (number < numberLimit(role, roots.length)) return number
   throw new InstarError(
     'ProposalConflict',
-    `The newest ${role} has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next root makes room for more numbers (instar network renew --role root).`
+    `The newest ${role} has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next root allows higher numbers (instar network renew --role root).`
   )
 }
 

@@ -139,7 +139,7 @@ function exhausted(role: ProposedRole): InstarError {
   const delegator = isDelegated(role) ? 'targets' : 'root'
   return new InstarError(
     'ProposalConflict',
-    `The newest ${role} document has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next ${delegator} make room for more numbers (instar network renew --role ${delegator}).`,
+    `The newest ${role} document has the highest number that is currently allowed. If a key of ${role} was stolen, rotate it; the next ${delegator} document allows higher numbers (instar network renew --role ${delegator}).`,
     { detail: { role } }
   )
 }

@@ -23,7 +23,7 @@ function partWords(strategy: Exclude<Strategy, { type: 'all' }>): string {
     case 'window':
       return `on ${strategy.days.join(', ')} from ${strategy.from} to ${strategy.to} (${strategy.zone})`
     case 'gradual':
-      return `one after the other over ${durationWords(strategy.overMs, 'exact')}`
+      return `peer by peer, spread over ${durationWords(strategy.overMs, 'exact')}`
     case 'canary':
       return `in stages: ${strategy.stages.map(stageWords).join(', then ')}, then all others, each when the trials before it have succeeded`
     case 'bigFlip':

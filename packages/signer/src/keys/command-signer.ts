@@ -79,7 +79,7 @@ function ended(child: ChildProcess, { timeoutMs }: SigningCommand): Promise<void
       child.kill('SIGKILL')
       // Close the pipes explicitly, because subprocesses of the signing program may keep them open.
       for (const stream of child.stdio) stream?.destroy()
-      reject(new Error(`did not answer within ${timeoutMs} ms`))
+      reject(new Error(`did not respond within ${timeoutMs} ms`))
     }, timeoutMs)
     child.once('error', cause => {
       clearTimeout(timer)

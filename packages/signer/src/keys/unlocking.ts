@@ -54,7 +54,7 @@ export function createUnlock(source: PassphraseSource): Unlock {
     }
     throw new InstarError(
       'KeyLocked',
-      `The passphrase does not open ${file}: try again with the one it was made with. If that is right, the file was changed; restore it from a copy.`,
+      `The passphrase does not decrypt ${file}: try again with the passphrase that the key was created with. If that is right, the file was changed; restore it from a copy.`,
       { detail: { path: file } }
     )
   }

@@ -1,6 +1,6 @@
 import { Packr } from 'msgpackr'
 
-/** The largest answer, or list of arguments, that can be sent in one message. */
+/** The largest result, or list of arguments, that can be sent in one message. */
 export const messageBytesMax = 4 * 1024 * 1024
 /** The maximum nesting depth of a value. */
 const valueDepthMax = 64

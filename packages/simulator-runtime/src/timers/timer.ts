@@ -33,9 +33,9 @@ export const membersTimerName = 'onMembersChanged'
 
 /** Limits for the methods that timers run. */
 export const timerLimits = {
-  /** The time for a timer's command, and for each call and step of a timer's flow. */
+  /** The timeout for a timer's command, and for each call and step of a timer's flow. */
   callMsMax: 10_000,
-  /** The time for one run of a timer's flow. */
+  /** The timeout for one run of a timer's flow. */
   flowMsMax: 600_000,
   /** While this many flows of timers run, further timers wait. */
   timerFlowsMax: 100

@@ -61,7 +61,7 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
     if (streams.size >= readersMax)
       throw new InstarError(
         'BadInput',
-        `More than ${readersMax} programs read the events of this peer: end one of them first.`
+        `More than ${readersMax} programs read the events of this peer: stop one of them first.`
       )
     reply.hijack()
     const stream = streamEvents(init.control, reply.raw, init.now)

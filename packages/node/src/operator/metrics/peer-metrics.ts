@@ -91,7 +91,7 @@ function createReader(
   ])
   const resent = counter(
     'instar_calls_resent_total',
-    'Calls that were sent to a second host because the first one ended.'
+    'Calls that were sent to a second host because the first one exited.'
   )
   const held = counter('instar_calls_held_total', 'Calls that waited during a switch of hosts.')
   const outgoing = counter('instar_outgoing_calls_total', 'Calls that the object made to other peers.')
@@ -139,11 +139,11 @@ function createReader(
   const peers = gauge('instar_peers', 'Other peers: known, admitted, connected, silent and failing.', ['is'])
   const up = gauge(
     'instar_service_up',
-    '1 if the service answers calls, is ready, and does not keep crashing, otherwise 0.'
+    '1 if the service responds to calls, is ready, and does not keep crashing, otherwise 0.'
   )
   const paused = gauge(
     'instar_roll_out_paused',
-    'Always 1. Labels: each version that failures or inconclusive results hold up.',
+    'Always 1. Labels: each version that is blocked by failures or inconclusive results.',
     ['version']
   )
 

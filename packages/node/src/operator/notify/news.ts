@@ -100,7 +100,9 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress): Found | 
     return { kind, news: { ...news, approval } }
   }
   if (stop !== undefined) return stop.scope === 'unapproved' ? undefined : waits('stop', `waits: ${stop.reason}`)
-  return wait?.kind === 'time' ? waits('time', `waits: ${wholeWords(reason) ?? 'its time has not come'}`) : undefined
+  return wait?.kind === 'time'
+    ? waits('time', `waits: ${wholeWords(reason) ?? 'its scheduled time has not been reached'}`)
+    : undefined
 }
 
 /** The first look only records what runs. A revert or a restore lowers a number, which is no commit. */

@@ -122,7 +122,7 @@ export class Notifier {
   #giveUp(index: number): void {
     const [event] = this.#file.queue.splice(index, 1)
     this.#file.missed++
-    this.#init.log.warn({ event }, 'an event was given up, because the command notify keeps failing')
+    this.#init.log.warn({ event }, 'an event was dropped, because the command notify keeps failing')
   }
 
   async #deliver(): Promise<void> {

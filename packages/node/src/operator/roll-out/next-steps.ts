@@ -61,13 +61,13 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
   const isOver = isUpdate ? supersederOf(state.log, version) !== undefined : isOffPath(state, version)
   const isPending = isAhead(state, progress) && !isOver
   const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffPath(state, each))
-  if (scope === 'all') yield ['resume', 'Resume', 'This peer ends its hold on all versions.', { body: {} }]
+  if (scope === 'all') yield ['resume', 'Resume', 'This peer releases its hold on all versions.', { body: {} }]
   if (approval && snapshotRevertOf(state, version))
     yield ['approve', 'Approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky]
   if (isPending && skipped.length > 0)
     yield ['approve', 'Approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`]
   if (approval && scope === 'unapproved')
-    yield ['approve', 'Approve', 'This peer tests the version, and installs it in its turn.']
+    yield ['approve', 'Approve', 'This peer tests the version, and installs it when the schedule allows.']
   const problems = problemsHere(state, now).filter(each => each.version === version)
   for (const problem of problems) {
     const { approve, resume } = kindOf(problem).effects ?? {}
@@ -81,10 +81,10 @@ function* offersFor(state: Readonly<PeerState>, progress: VersionProgress, now: 
     const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
     if (terms !== undefined) yield ['rollBack', 'Roll back', `${loss} The rollback is ${terms.back}.`, risky]
     if (isUpdate) yield ['rollBack', 'Roll back', 'This peer restarts with its previous release of Instar.', risky]
-    if (scope === 'version') yield ['resume', 'Resume', 'This peer ends the hold, and can then commit the version.']
+    if (scope === 'version') yield ['resume', 'Resume', 'This peer releases the hold, and can then commit the version.']
   }
   if (!isPending) return
-  if (scope === 'version') yield ['resume', 'Resume', 'This peer ends the hold, and follows the schedule again.']
+  if (scope === 'version') yield ['resume', 'Resume', 'This peer releases the hold, and follows the schedule again.']
   if (stateOf(phase) !== 'waiting' || scope || haltOrForkOf(state, version, state.halted.get(version))) return
   if (approval || (progress.wait?.kind === 'approval' && problems.every(each => each.code !== 'lapsed')))
     yield ['approve', 'Approve', 'This peer upgrades when its other checks pass.']
@@ -117,6 +117,6 @@ export function commandsFor(
   return [
     ...revert,
     { purpose: 'Release a repair', command: `instar release ${isUpdate ? '--instar <archive>' : `<code>${option}`}` },
-    { purpose: 'Go on with this release', command: `instar resume ${version} --reason <text>` }
+    { purpose: 'Resume this release', command: `instar resume ${version} --reason <text>` }
   ]
 }

@@ -15,7 +15,7 @@ export const awaitedApprovalSchema = z
       .array(z.string())
       .optional()
       .describe("The plan's warnings, compared with the version that this peer runs."),
-    loss: z.string().optional().describe('The data that the installation itself gives up, with one line for each loss.')
+    loss: z.string().optional().describe('The data that the installation itself loses, with one line for each loss.')
   })
   .describe("Present while the version waits for this operator's approval.")
 

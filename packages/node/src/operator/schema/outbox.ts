@@ -21,7 +21,9 @@ export const queuedCallTargetSchema = z.union([
 const deadLetterSchema = queuedCallSchema.omit({ attempts: true }).extend({
   cause: z
     .enum(['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'])
-    .describe('Why the outbox has given the call up. `declined` and `removed` are deliberate, and raise no problem.'),
+    .describe(
+      'Why the outbox has stopped trying to deliver the call. `declined` and `removed` are deliberate, and raise no problem.'
+    ),
   reason: z.string().optional().describe("The start of the last error's text.")
 })
 

@@ -15,7 +15,7 @@ export const replaySchema = z
       .optional()
       .describe('Set if a class has replayed no query. Each read then passes a stored entry to `readEntry`.'),
     entries: z.int().min(0).optional().describe('The stored entries that a class has read before its queries.'),
-    reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
+    reads: z.int().min(0).describe('The number of reads whose responses were compared.'),
     routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
     leftOut: z
@@ -51,7 +51,7 @@ export const countSchema = z
 
 const roundTripSchema = z
   .object({
-    calls: z.int().min(0).describe('The number of calls whose answers were compared.'),
+    calls: z.int().min(0).describe('The number of calls whose responses were compared.'),
     unchecked: z.array(z.string()).readonly().describe('The queries that returned no data to compare.'),
     failures: z.array(z.string()).readonly().describe('Empty if the test passed. Otherwise the peer uses `back: copy`.')
   })
@@ -61,7 +61,10 @@ const roundTripSchema = z
 
 /** How far a rehearsal could test a program. */
 export const programTestFields = {
-  doubt: z.enum(inconclusiveRehearsals).optional().describe('Set if the new program did not come up in isolation.'),
+  doubt: z
+    .enum(inconclusiveRehearsals)
+    .optional()
+    .describe('Set if the new program did not become ready in isolation.'),
   skipped: z
     .string()
     .optional()

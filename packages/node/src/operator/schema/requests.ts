@@ -141,7 +141,7 @@ export const caughtUpSchema = z.object({
         .record(z.string(), z.object({ version, hash: z.string() }))
         .optional()
         .describe(
-          'The newest document of each role, with the hash of its canonical body. Absent if the peer did not answer.'
+          'The newest document of each role, with the hash of its canonical body. Absent if the peer did not respond.'
         ),
       failure: z.string().optional()
     })

@@ -17,7 +17,9 @@ const channels = z
 
 export const overviewSchema = z.object({
   summary: z.string().describe('One sentence on the state of the network.'),
-  level: z.enum(['good', 'busy', 'bad']).describe('`busy` during a roll-out, and `bad` if a person is needed.'),
+  level: z
+    .enum(['good', 'busy', 'bad'])
+    .describe('`busy` during a roll-out, and `bad` if an operator or author must act.'),
   reached: z.string().describe('How other machines reach this peer. The text is a sentence fragment.'),
   newest: version
     .optional()
@@ -69,10 +71,12 @@ export const rollOutSchema = z.object({
     .array(
       z.object({ class: z.string(), schedule: z.string(), deadline: z.string(), trial: z.string(), back: z.string() })
     )
-    .describe('The terms of the upgrade of each class, as sentence fragments.'),
+    .describe('The properties of the upgrade of each class, as sentence fragments.'),
   outcome: z.enum(['underWay', 'paused', 'stopped', 'complete']),
   summary: z.string().describe('One sentence on the state of the roll-out.'),
-  expectedEnd: isoTime.optional().describe('An estimate. Absent if the roll-out is over, or depends on people.'),
+  expectedEnd: isoTime
+    .optional()
+    .describe('An estimate. Absent if the roll-out is over, or waits for an operator or author.'),
   states: z.record(z.enum(versionStates), count).describe('The number of members in each state.'),
   waves: z
     .array(z.partialRecord(z.enum(versionStates), count))
@@ -82,7 +86,9 @@ export const rollOutSchema = z.object({
     .array(rollOutPeerSchema)
     .describe('The first `limit` members, and this peer. Failed and upgrading peers come first.'),
   actions: z.array(actionSchema).describe('What the operator of this peer can do with the version now.'),
-  commands: z.array(suggestedCommandSchema).describe('What the holders of keys can do now. Contains no foreign text.')
+  commands: z
+    .array(suggestedCommandSchema)
+    .describe('What the holders of keys can do now. Contains no text from other peers.')
 })
 
 const stepSchema = z.object({ at: isoTime, kind: stepKindSchema, detail: z.string() })

@@ -27,7 +27,7 @@ const trustStatusSchema = z.object({
         .int()
         .min(1)
         .describe(
-          'How many peers take turns at signing. This peer signs a document if its number modulo `signers` equals `signer`.'
+          'How many peers sign in rotation. This peer signs a document if its number modulo `signers` equals `signer`.'
         ),
       next: isoTime.optional().describe('When this peer signs next, unless another signer does so before.')
     })
@@ -62,14 +62,20 @@ const marks = {
   isCaught: z
     .literal(true)
     .optional()
-    .describe('Set if a replay or a count has caught the version, so that later waves wait.'),
-  losesData: z.literal(true).optional().describe('Set if the count has found a loss, which no resume accepts.'),
+    .describe('Set if a replay has found worse responses, or a count has found lost data. Later waves then wait.'),
+  losesData: z
+    .literal(true)
+    .optional()
+    .describe('Set if the count has found a loss of data. A resume does not override that.'),
   isExcused: z
     .literal(true)
     .optional()
     .describe('Set if a signed resume covers the failure or the inconclusive result.'),
   isUnrehearsed: z.literal(true).optional().describe('Set if the peer has skipped the rehearsal.'),
-  needs: z.string().optional().describe('The kind of the wait, such as `config`, if it does not end without a person.')
+  needs: z
+    .string()
+    .optional()
+    .describe('The kind of the wait, such as `config`, if only an operator or author can end it.')
 }
 
 const versionStatusSchema = z.object({
@@ -232,7 +238,7 @@ const endpointSchema = z.object({
 const expirySchema = z.object({
   kind: z.enum(['document', 'timestamp', 'token', 'member']),
   name: z.string().describe('The role of the document, the name of the token, or the id of the member.'),
-  what: z.string().describe('The same in words.'),
+  what: z.string().describe('A readable description of the item that expires.'),
   expires: isoTime,
   isDue: z.boolean().describe('Whether a person must renew it now. `problems` then says so too.'),
   renew: z.string().describe('The command that renews it.')
@@ -279,11 +285,13 @@ const channel = z.string().optional().describe('The channel that the peer follow
 const extraSteps = z
   .array(z.string())
   .optional()
-  .describe('The steps that the data has had, although the running version does not need them.')
+  .describe('The steps that have run on the data, although the running version does not need them.')
 
 const untested = version
   .optional()
-  .describe('A committed version that has had no calls, or too few for a verdict. The peer goes on judging it.')
+  .describe(
+    'A committed version that has had no calls, or too few for a verdict. The peer keeps monitoring its health.'
+  )
 
 const differences = z
   .object({ version, text: z.string() })
@@ -304,7 +312,7 @@ const updateFields = {
     .int()
     .min(1)
     .optional()
-    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.')
+    .describe('The version whose code serves calls, if `running` is an update of Instar that is not installed.')
 }
 
 export const neighbourStatusSchema = z.object({
@@ -334,7 +342,7 @@ export const neighbourStatusSchema = z.object({
       failsCalls: z
         .literal(true)
         .optional()
-        .describe('Set if the failure is a bad verdict on the calls after the commit.'),
+        .describe('Set if the version was found unhealthy after its commit, because of its calls.'),
       ...marks
     })
   ),
@@ -434,7 +442,7 @@ export const peerStatusSchema = z.object({
   floor: version,
   served: z.tuple([version, version]).optional(),
   untested,
-  steps: z.array(z.string()).optional().describe('All steps that the data has had.'),
+  steps: z.array(z.string()).optional().describe('All steps that have run on the data.'),
   extraSteps,
   differences,
   coverage,
@@ -443,7 +451,7 @@ export const peerStatusSchema = z.object({
   failsCalls: z
     .object({ version, cause: z.string() })
     .optional()
-    .describe('A bad verdict on the calls of a committed version, until the figures recover.'),
+    .describe('Present while a committed version is unhealthy because of its calls.'),
   diverged: version
     .optional()
     .describe(
@@ -508,7 +516,7 @@ export const peerStatusSchema = z.object({
     .array(z.object({ peer: z.string(), reason: z.string(), since: isoTime, until: isoTime }))
     .optional()
     .describe(
-      'Peers that this peer refuses for a time because they broke a rule, the latest first. Absent if there are none.'
+      'Peers that this peer has temporarily banned for a protocol violation, the latest first. Absent if there are none.'
     ),
   callsPerVersion: z.record(z.string().regex(/^[1-9][0-9]*$/), callCountsSchema)
 })

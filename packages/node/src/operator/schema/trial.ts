@@ -5,7 +5,7 @@ const count = z.int().min(0)
 /** The progress of a trial at this peer. A trial is the period after an upgrade in which the peer can still roll back (§15). */
 export const trialReportSchema = z.object({
   calls: count.describe(
-    'Calls that the object has answered in the trial, within the measured window. Refused calls do not count.'
+    'Calls that the object has served in the trial, within the measured window. Refused calls do not count.'
   ),
   errors: count.describe('How many of these calls failed because of the object.'),
   answered: count.describe('Successful calls since the beginning of the trial.'),

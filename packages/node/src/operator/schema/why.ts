@@ -113,7 +113,7 @@ const programOutputSchema = z.object({
 /** Explains the state of a peer and its versions (R18). An explanation of another peer is based on what that peer announces or shares. */
 export const whySchema = z.object({
   peer: z.string(),
-  sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
+  sharesOutput: z.boolean().optional().describe('True if another peer has sent the full text of its failures.'),
   noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
   differences: z.string().optional().describe('What the last replay of another peer has found, if it shares that.'),
   coverage: coverageSchema

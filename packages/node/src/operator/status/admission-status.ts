@@ -75,7 +75,7 @@ export function missingPageProblem(trusted: TrustState): string | undefined {
   const effect = lacksRevocations(trusted)
     ? 'may accept revoked peers, and starts no upgrade'
     : 'may wait for gone members'
-  return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which remembers the earlier removals.`
+  return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which has stored the earlier removals.`
 }
 
 /** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */

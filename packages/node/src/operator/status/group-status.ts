@@ -33,13 +33,15 @@ export function groupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly 
     if (group.limit === 0) return `This peer cannot upgrade, because ${leftOutWords(group)}.`
     const lost = lostMembers(state, group, now)
     if (isOwnOnly || lost.length < group.limit) return []
-    const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no answer from ${namePeers(lost)}.`
+    const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no response from ${namePeers(lost)}.`
     // If most members seem lost, this peer is probably the one that is cut off.
     if (lost.length > group.members.length / 2) return stopped
-    return `${stopped} If that is for good, ${leaveCommand(group, lost)} lets the others go on.`
+    return `${stopped} If they are permanently lost, ${leaveCommand(group, lost)} lets the other members continue.`
   })
   if (view.self.slot.standing !== 'behind') return problems
-  const cause = toClause(wholeWords(state.slots.check.last?.cause) ?? 'its checks pass and fail by turns')
+  const cause = toClause(
+    wholeWords(state.slots.check.last?.cause) ?? 'its checks alternate between passing and failing'
+  )
   return [...problems, `The program does not catch up with its cluster, so this member counts as down: ${cause}.`]
 }
 

@@ -134,7 +134,7 @@ export class MemberDetails {
       }
       return details
     } catch (thrown) {
-      log.debug({ peer, cause: messageOf(thrown) }, 'could not ask a member for its details')
+      log.debug({ peer, cause: messageOf(thrown) }, 'could not request the details of a member')
       return undefined
     }
   }

@@ -19,7 +19,7 @@ export function outboxProblems(outbox: OutboxStats | undefined): string[] {
   const problems: string[] = []
   if (fullest !== undefined) {
     problems.push(
-      `The outbox is full or almost full: ${waiting} calls wait, and the longest queue is for peer ${fullest}. Commands that find no room for a call get \`Busy\`. Check that the receiver is running and has finished its upgrade. \`instar service outbox\` shows the calls.`
+      `The outbox is full or almost full: ${waiting} calls wait, and the longest queue is for peer ${fullest}. If a command's call does not fit into the outbox, the command fails with \`Busy\`. Check that the receiver is running and has finished its upgrade. \`instar service outbox\` shows the calls.`
     )
   }
   if (bannedBy !== undefined) {
@@ -54,10 +54,10 @@ export function deadLetterProblems(stats: DeadLetterStats | undefined): Record<s
   const { undelivered = 0, discarded = 0 } = stats ?? {}
   return {
     ...(undelivered > 0 && {
-      deadLetters: `The dead-letter queue has ${plural(undelivered, 'call')} that the outbox has given up. \`instar service dead-letters\` shows why. Remove the cause and add \`--retry --all\`, or delete the calls with \`--drop --all\`.`
+      deadLetters: `The dead-letter queue has ${plural(undelivered, 'call')} that the outbox no longer tries to deliver. \`instar service dead-letters\` shows why. Remove the cause and add \`--retry --all\`, or delete the calls with \`--drop --all\`.`
     }),
     ...(discarded > 0 && {
-      discardedCalls: `This peer has lost ${plural(discarded, 'undelivered call')}, because the dead-letter queue was full. \`instar log\` names their receivers and methods. Retry the dead letters that you need. \`instar service dead-letters --drop --all\` then ends this problem.`
+      discardedCalls: `This peer has lost ${plural(discarded, 'undelivered call')}, because the dead-letter queue was full. \`instar log\` names their receivers and methods. Retry the dead letters that you need. \`instar service dead-letters --drop --all\` then clears this problem.`
     })
   }
 }

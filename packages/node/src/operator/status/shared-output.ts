@@ -54,11 +54,11 @@ export async function withSharedOutput(
 }
 
 function noOutputWords(mayRead: boolean, details: Details | undefined): string {
-  const where = 'For the whole error, run `instar why` at that peer'
+  const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
-  if (details === undefined) return `That peer does not answer now. ${where}, or ask here again when it is back.`
+  if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`
   // A peer gives its name to every support member.
   if (details.name === undefined)
-    return `That peer does not know yet that this one is a support member. ${where}, or ask here again later.`
+    return `That peer does not know yet that this one is a support member. ${where}, or try again here later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`
 }

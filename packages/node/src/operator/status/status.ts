@@ -363,7 +363,7 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
     return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
   const unapproved = unapprovedFirstVersion(state, now)
   if (unapproved !== undefined)
-    return `It has not joined again, because it asks first: \`instar peer approve ${unapproved}\` lets it install version ${unapproved}.`
+    return `It has not joined again, because its policy requires approval: \`instar peer approve ${unapproved}\` lets it install version ${unapproved}.`
   const block = state.log
     .filter(({ version }) => !isOfOtherChannel(state, version))
     .map(({ version }) => haltOrForkOf(state, version))

@@ -103,7 +103,7 @@ function missedReleases(state: Readonly<PeerState>): ProblemRecord[] {
   const [wait, channel] = [channelWaitOf(state), ownChannel(state)]
   if (wait === undefined || (newestOf(state.log, channel) ?? 0) < state.running) return []
   const options = `--channel ${channel} --from ${state.running}`
-  const text = `Releases pass this peer by: ${wait}. Ask the authors for a release with \`${options}\`, or return to the previous channel.`
+  const text = `This peer gets no new releases: ${wait}. Ask the authors for a release with \`${options}\`, or return to the previous channel.`
   return [{ code: 'passedBy', text, remedies: [{ command: `instar release ${options}`, from: state.running }] }]
 }
 

@@ -225,7 +225,7 @@ function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState,
   const full = gate.gate === 'limit' ? awaitedGroup(state, now) : undefined
   if (full !== undefined)
     return {
-      ends: `no deadline ends this wait; if they are gone for good, ${leaveCommand(full.group, peers)} goes on without them`
+      ends: `no deadline ends this wait; if they are permanently lost, ${leaveCommand(full.group, peers)} lets the roll-out continue without them`
     }
   if (gate.gate === 'health')
     return gate.cause.kind === 'failures'

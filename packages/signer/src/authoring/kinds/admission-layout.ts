@@ -68,7 +68,7 @@ export function layOutAdmission(trusted: TrustState, change: RemovalChange, buil
   const outside = all.filter(each => !chosen.has(each))
   const pages = fillPages(outside, trusted.paged?.listed ?? [], missing)
   if (pages.length + missing.length > admissionPagesMax / (exclude.every(isRevocation) ? 1 : 2))
-    throw cannotPropose(`the admission document has no room for ${all.length} removals, so undo some first`)
+    throw cannotPropose(`the admission document has no space for ${all.length} removals, so undo some first`)
   const hasRevocations = outside.some(isRevocation) || (missing.length > 0 && hasPagedRevocations(document))
   return { body: build([...inside, toLinkEntry({ hash: pages[0].hash, hasRevocations })]), pages }
 }
@@ -94,7 +94,7 @@ function chooseInside(all: readonly Removal[], wasInside: (removal: Removal) => 
     canonicalBytes({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
   if (measure([]) > bytesMax + linkBytesMax)
     throw cannotPropose(
-      'the admission document has no room for so many tokens, group members and support members, so remove some first'
+      'the admission document has no space for so many tokens, group members and support members, so remove some first'
     )
   const revocations = all.filter(isRevocation)
   const ranks = [

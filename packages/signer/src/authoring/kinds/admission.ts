@@ -189,7 +189,7 @@ function nextTokens(trusted: TrustState, change: AdmissionChange): readonly Toke
   for (const token of change.tokens ?? []) byName.set(token.name, token)
   const tokens = [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   if (change.tokens !== undefined && canonicalBytes(tokens).byteLength > tokensBytesMax)
-    throw cannotPropose(`the admission document has no room for ${tokens.length} tokens, so revoke some first`)
+    throw cannotPropose(`the admission document has no space for ${tokens.length} tokens, so revoke some first`)
   return tokens
 }
 
@@ -262,8 +262,8 @@ function describePages(trusted: TrustState, { forgetPages = [] }: AdmissionChang
   const [revocations, displaced] = [paged.filter(isRevocation).length, countDisplaced(trusted, proposed)]
   return [
     newPages.length > 0 &&
-      `the document is full: ${plural(revocations, 'revocation')} and ${plural(paged.length - revocations, 'gone member')} lie in pages, which need Instar 0.5.0 at signers and members`,
-    displaced > 0 && `WARNING: members with an Instar before 0.5.0 forget ${plural(displaced, 'revocation')}`,
+      `the document is full: ${plural(revocations, 'revocation')} and ${plural(paged.length - revocations, 'gone member')} are stored in further pages, which need Instar 0.5.0 at signers and members`,
+    displaced > 0 && `WARNING: members with an Instar before 0.5.0 no longer see ${plural(displaced, 'revocation')}`,
     missingPages(trusted).some(hash => !forgetPages.includes(hash)) &&
       'WARNING: this peer lacks a page of the admission document. Its content stays in force, and is not shown here'
   ].filter(each => each !== false)

@@ -238,11 +238,11 @@ function describeSteps({
   const line = (names: readonly string[], words: string) =>
     names.length === 0 ? [] : [`  ${words} ${stepWords(names)}`]
   return [
-    `MIGRATIONS of ${className}: a peer runs each needed step that its data lacks`,
+    `MIGRATIONS of ${className}: a peer runs each needed step that has not yet run on its data`,
     ...line(sortSteps(Object.keys(files)), 'has and needs'),
     ...line(gone, 'needs from earlier releases'),
-    ...line(accepted, 'also reads data that has had'),
-    ...Object.entries(had).map(([file, earlier]) => `  ${file} does NOT run on data that has had ${earlier}`)
+    ...line(accepted, 'also reads data that was converted by'),
+    ...Object.entries(had).map(([file, earlier]) => `  ${file} does NOT run on data on which ${earlier} has run`)
   ]
 }
 

@@ -43,7 +43,8 @@ export const observeRoutes: readonly ControlRoute[] = [
     method: 'GET',
     path: '/v1/roll-out',
     name: 'rollOut',
-    summary: 'A release, its progress in each wave and at the members, and what people can do about it now.',
+    summary:
+      'A release, its progress in each wave and at the members, and the actions that operators and authors can take now.',
     query: z.object({
       version: version.optional().describe('Absent: the newest version.'),
       limit: z.coerce
@@ -62,7 +63,8 @@ export const observeRoutes: readonly ControlRoute[] = [
     method: 'GET',
     path: '/v1/history',
     name: 'history',
-    summary: 'What this peer has seen of a roll-out. The peer keeps up to 20 releases, and fewer in a large network.',
+    summary:
+      'The history of a roll-out, as this peer has recorded it. The peer keeps up to 20 releases, and fewer in a large network.',
     query: z.object({ version, peers: z.string().optional().describe('Peer ids, separated by commas.') }),
     answer: 'History',
     handle: (control, { query }) => control.history(query.version, query.peers?.split(',').filter(Boolean) ?? [])
@@ -94,7 +96,7 @@ export const observeRoutes: readonly ControlRoute[] = [
     path: '/v1/names',
     name: 'names',
     summary:
-      'The name to show for each known peer, by its id. The end of the id follows a name that is ambiguous, or not that of a member.',
+      'The name to show for each known peer, by its id. If a name is ambiguous, or the peer is not a member, the end of the id is appended.',
     answer: 'Names',
     handle: control => encodeNames(control.names())
   }),
@@ -117,7 +119,7 @@ export const observeRoutes: readonly ControlRoute[] = [
         .string()
         .regex(/^\d+\.\d+$/)
         .optional()
-        .describe('The `next` of an earlier answer.'),
+        .describe('The `next` of an earlier response.'),
       since: z.iso.datetime().optional(),
       process: z.string().optional()
     }),

@@ -36,7 +36,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/resume',
     name: 'resume',
-    summary: 'End a hold, and retry the named version if it has failed at this peer.',
+    summary: 'Release a hold, and retry the named version if it has failed at this peer.',
     body: 'HoldTarget',
     answer: 'Done',
     handle: (control, { body }) => control.resume(body.version ?? 'all').then(() => done)
@@ -80,7 +80,8 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/restart',
     name: 'restart',
-    summary: 'Begin the restart of one process, or of the service. It is over when `GET /v1/config` has no `pending`.',
+    summary:
+      'Begin the restart of one process, or of the service. The restart is complete when `GET /v1/config` has no `pending`.',
     body: 'Restart',
     answer: 'ConfigReport',
     handle: (control, { body }) => control.restart(body.process)
@@ -117,7 +118,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     path: '/v1/clear-outbox',
     name: 'clearQueuedCalls',
     summary:
-      'Remove queued calls by id, or all calls to one receiver. The answer lists the calls, which are now dead letters.',
+      'Remove queued calls by id, or all calls to one receiver. The response lists the calls, which are now dead letters.',
     body: 'QueuedCallTarget',
     answer: 'QueuedCallList',
     handle: async (control, { body }) => ({ calls: await control.clearQueuedCalls(body) })
@@ -126,7 +127,8 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'GET',
     path: '/v1/dead-letters',
     name: 'deadLetters',
-    summary: 'The calls that the outbox has given up, without their arguments. Declined and removed calls come last.',
+    summary:
+      'The dead letters, without their arguments: calls that the outbox no longer tries to deliver. Declined and removed calls come last.',
     query: callQuery,
     answer: 'DeadLetterList',
     handle: async (control, { query }) => ({ letters: await control.deadLetters(query.limit, query.peer) })
@@ -144,7 +146,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/drop-dead-letters',
     name: 'dropDeadLetters',
-    summary: 'Delete dead letters for good. Dropping all of them also resets the count of discarded calls.',
+    summary: 'Delete dead letters permanently. Dropping all of them also resets the count of discarded calls.',
     body: 'DeadLetterTarget',
     answer: 'DeadLetterList',
     handle: async (control, { body }) => ({ letters: await control.dropDeadLetters(body) })
@@ -172,7 +174,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     path: '/v1/rehearsals',
     name: 'rehearse',
     summary:
-      'Try the upgrade to a version on a copy of the state, while the peer answers calls. The answer comes when the rehearsal has ended. It is cancelled if the caller disconnects.',
+      'Try the upgrade to a version on a copy of the state, while the peer serves calls. The response is sent when the rehearsal has ended. The rehearsal is cancelled if the caller disconnects.',
     body: 'RehearsalRequest',
     answer: 'Rehearsal',
     handle: (control, { body, signal }) => control.rehearse(body.version, signal)
@@ -190,7 +192,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     path: '/v1/gc',
     name: 'collectGarbage',
     summary:
-      'Remove unused bundles, states and files at once, without waiting until they are old enough. With `dryRun`, only list them.',
+      'Remove unused bundles, states and files immediately, without waiting until they are old enough. With `dryRun`, only list them.',
     body: 'GarbageRequest',
     answer: 'Garbage',
     handle: (control, { body, signal }) => control.collectGarbage({ dryRun: body.dryRun ?? false }, signal)
@@ -217,7 +219,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/stop',
     name: 'stop',
-    summary: 'Stop the peer. The response starts at once, and stays open until the peer process has exited.',
+    summary: 'Stop the peer. The response starts immediately, and stays open until the peer process has exited.',
     answer: 'Done',
     untilEnded: true,
     handle: control => {
