@@ -32,8 +32,9 @@ async function adopt(software: Software): Promise<Servers> {
   await Promise.all([one.useByHand(), two.useByHand()])
   await one.machine.run(`${one.command('network create')} && ${one.command('service config --set')}`)
   await one.start(one.command('peer start'))
-  const ticket = gitea.commands.find(each => each.startsWith('instar ticket'))!
-  await one.machine.run(`${ticket} && mv ticket.txt ${two.machine.folder}`)
+  const invite = gitea.commands.find(each => /^instar (invite|ticket) /.test(each))!
+  const file = /< (\S+)/.exec(two.command('join'))![1]!
+  await one.machine.run(invite.replace(/> \S+/, `> ${two.machine.folder}/${file}`))
   await two.start(two.command('join'))
   await two.machine.run(two.command('service config --set'))
   for (const server of [one, two]) {

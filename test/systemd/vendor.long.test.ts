@@ -19,6 +19,7 @@ const [ofVendor = [], ofCustomer = [], ofRelease = []] = page
   .slice(1)
   .map(section => commandsOf(section).map(({ command }) => command))
 
+const invitationFile = /\w+\.txt/.exec(ofVendor.join())![0]
 const [passphrase, password] = ['seven tall green bottles', 'not-for-the-journal']
 const patience = { timeout: 300_000, interval: 1000 }
 const quickly = '--probation 0s --stable 1s'
@@ -118,7 +119,7 @@ async function install({ vendor, first, second }: Servers): Promise<void> {
   ])
   expect(created).toMatchObject({ code: 0, out: expect.stringContaining('The peer vendor runs.') as string })
   expect(await vendor.type(printTicket, [['Passphrase', passphrase]])).toMatchObject({ code: 0 })
-  const ticket = await vendor.sh('cat ticket.txt')
+  const ticket = await vendor.sh(`cat ${invitationFile}`)
 
   expect(ofCustomer).toHaveLength(4)
   const [packages = '', unpackToo = '', asking = '', unattended = ''] = ofCustomer
@@ -133,7 +134,7 @@ async function install({ vendor, first, second }: Servers): Promise<void> {
   for (const secret of [password, ticket.slice(-20)]) expect(joined.out).not.toContain(secret)
   expect(await shopAt(first)).toBe(shop('1.0'))
 
-  await second.sh(`echo ${ticket} > ticket.txt; echo ADMIN_PASSWORD=${password} > shop.env`)
+  await second.sh(`echo ${ticket} > ${invitationFile}; echo ADMIN_PASSWORD=${password} > shop.env`)
   expect(await second.sh(`${unattended} --dry-run`)).toContain('create the user instar')
   expect(await second.try('id instar || ls -d /opt/instar* || ls /var/lib/instar')).toMatchObject({ code: 2 })
   const refusal = (without: RegExp) => second.try(unattended.replace(without, ''))
@@ -257,7 +258,7 @@ async function updateInstar(servers: Servers): Promise<void> {
 
   expect(await second.sh(`sudo systemctl restart instar; ${answers}`)).toContain(`"instar":"${release}"`)
   // This copies the archive again, with its launcher.
-  await second.sh('sudo instar/bin/instar join --http 8081 --http-public < ticket.txt')
+  await second.sh(`sudo instar/bin/instar join --http 8081 --http-public < ${invitationFile}`)
   expect(await shopAt(second, 8081)).toBe(shop('1.1'))
   expect(await statusOf(second)).toMatchObject({ instar: release })
 
