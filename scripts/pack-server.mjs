@@ -17,8 +17,16 @@ export function packServer(destination, tarOptions = ['--gzip']) {
       `This clone has no Node of its own for ${platform}: pack on Linux, with the server's kind of processor.`
     )
   const paths = [
-    ...['bin', 'LICENSE-APACHE', 'LICENSE-MIT', 'README.md', 'CHANGELOG.md', 'docs'],
-    ...['node_modules/.bin/node', `${node}/bin`, `${node}/LICENSE`, `${node}/package.json`],
+    'bin',
+    'LICENSE-APACHE',
+    'LICENSE-MIT',
+    'README.md',
+    'CHANGELOG.md',
+    'docs',
+    'node_modules/.bin/node',
+    `${node}/bin`,
+    `${node}/LICENSE`,
+    `${node}/package.json`,
     ...installedPackages().flatMap(filesOf)
   ]
   const name = `instar-${manifestOf('.').version}-${platform}.tgz`

@@ -23,8 +23,11 @@ export async function interrogate(ticket: string) {
   const identity = await generateKeyPair('Ed25519')
   const topics = [headTopicName(network), announcementTopicName(network)]
   const node = await createNode({
-    ...{ identity, topics, listen: ['/ip4/127.0.0.1/tcp/0'] },
-    ...{ sameMachine: true, connectionGater: {} }
+    identity,
+    topics,
+    listen: ['/ip4/127.0.0.1/tcp/0'],
+    sameMachine: true,
+    connectionGater: {}
   })
   onTestFinished(() => node.stop())
   const peer = node.peerId.toString()
@@ -33,9 +36,17 @@ export async function interrogate(ticket: string) {
   const heads = headsOf(emptyTrust(network))
   const announcement = await sealAnnouncement({ ...contentAt(1), format: 1, network, peer, epoch: 1, seq: 1 }, identity)
   const hello = (): Hello => ({
-    ...{ type: 'hello', network, version: 0, chainId: network, clockMs: Date.now(), heads },
+    type: 'hello',
+    network,
+    version: 0,
+    chainId: network,
+    clockMs: Date.now(),
+    heads,
     peers: [{ peer, addresses: node.getMultiaddrs().map(String), lastSeenMs: Date.now() }],
-    ...{ digest: ['other'], known: [], announcements: [announcement], certificates: [] }
+    digest: ['other'],
+    known: [],
+    announcements: [announcement],
+    certificates: []
   })
   const signal = AbortSignal.timeout(300_000)
   const record = (message: SyncMessage | undefined) => message && received.push(encodeMessage(message))

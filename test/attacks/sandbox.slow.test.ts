@@ -172,13 +172,14 @@ test('the root of a container reaches no secret, changes no mount, and leaves no
   )
   const { port } = new URL(peer.httpUrl)
   const tries = [
-    ...['echo >> /published', 'mount -o remount,rw /published', 'umount /published', 'mknod /disk b 7 0'],
-    ...[
-      'echo 1 > /proc/sys/net/ipv4/ip_forward',
-      'ls /instar',
-      `nc -w 1 172.29.254.129 ${port}`,
-      `nc 127.0.0.1 ${port}`
-    ]
+    'echo >> /published',
+    'mount -o remount,rw /published',
+    'umount /published',
+    'mknod /disk b 7 0',
+    'echo 1 > /proc/sys/net/ipv4/ip_forward',
+    'ls /instar',
+    `nc -w 1 172.29.254.129 ${port}`,
+    `nc 127.0.0.1 ${port}`
   ]
   expect(await shell(tries.map(each => `(${each}) < /dev/null > /dev/null 2>&1 && echo '${each}'`).join('\n'))).toBe('')
 

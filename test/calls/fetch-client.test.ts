@@ -41,7 +41,10 @@ async function start(limits: Parameters<typeof startListener>[0] = {}) {
   const serving = { running: 1, facades: toFacades(notes), ...toRoutes([1]) }
   const ran: string[] = []
   const { port } = await startListener({
-    ...{ subscribe, serving, settings: { public: true }, ...limits },
+    subscribe,
+    serving,
+    settings: { public: true },
+    ...limits,
     async router(_caller, { method, version }, body) {
       if (method === openSessionMethod) return toResponse(200, [], encodeValue(`${ran.length}`.padStart(32, '0')))
       ran.push(method)
@@ -75,7 +78,11 @@ function loseFirstResponse(meanwhile?: () => unknown): FetchClientOptions {
 async function bundleForBrowser(contents: string): Promise<string> {
   const { outputFiles } = await build({
     stdin: { contents, resolveDir: import.meta.dirname },
-    ...{ bundle: true, minify: true, platform: 'browser', format: 'esm', external: ['validator'] },
+    bundle: true,
+    minify: true,
+    platform: 'browser',
+    format: 'esm',
+    external: ['validator'],
     write: false
   })
   return outputFiles.map(each => each.text).join('')

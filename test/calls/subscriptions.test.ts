@@ -25,7 +25,13 @@ const plain = query(z.tuple([]), z.unknown())
 const notes = defineContract('Notes', {
   put: command(z.tuple([z.string(), z.string()]), z.void()),
   get: query(z.tuple([z.string()]), z.string()),
-  ...{ newest: plain, held: plain, mine: plain, dice: plain, login: plain, memberCount: plain, remote: plain }
+  newest: plain,
+  held: plain,
+  mine: plain,
+  dice: plain,
+  login: plain,
+  memberCount: plain,
+  remote: plain
 })
 let whileReading = (): Promise<unknown> => Promise.resolve()
 
@@ -79,7 +85,9 @@ async function serve(
   const runs: HostCallHeader[] = []
   let switching: Promise<unknown> | undefined
   const object = await createTestObject({
-    ...{ versions, directory, keepBefore: true },
+    versions,
+    directory,
+    keepBefore: true,
     overrides: {
       now: () => clock.nowMs,
       outgoing: () => Promise.resolve(encodeValue('far')),

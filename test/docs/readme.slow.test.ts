@@ -11,11 +11,15 @@ import { createFolder, follow } from './walkthroughs.js'
 const sections = read('README.md').split(/^## /m)
 const findSection = (heading: string): string => sections.find(each => each.startsWith(`${heading}\n`))!
 
-test('a peer starts, a second one joins, and an upgrade published there reaches the first', { timeout: 300_000 }, async () => {
-  const steps = findSection('Start, join, publish')
-  const selectFirstPeer = '```console\n$ export INSTAR_DATA=/tmp/try/ada\n```'
-  expect(await follow(steps + selectFirstPeer, await createFolder(), root)).toMatchObject({ floor: 2 })
-})
+test(
+  'a peer starts, a second one joins, and an upgrade published there reaches the first',
+  { timeout: 300_000 },
+  async () => {
+    const steps = findSection('Start, join, publish')
+    const selectFirstPeer = '```console\n$ export INSTAR_DATA=/tmp/try/ada\n```'
+    expect(await follow(steps + selectFirstPeer, await createFolder(), root)).toMatchObject({ floor: 2 })
+  }
+)
 
 test('the scheduling function upgrades Europe first', async () => {
   const folder = await createFolder()

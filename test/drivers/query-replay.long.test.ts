@@ -34,7 +34,11 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
   const reached: unknown[] = []
   const now = (): number => performance.now()
   const driver = new ClassDriver({
-    ...{ modulePath, now, network: 'ab'.repeat(32), stateDirectory: join(folder, 'state'), onExit: () => undefined },
+    modulePath,
+    now,
+    network: 'ab'.repeat(32),
+    stateDirectory: join(folder, 'state'),
+    onExit: () => undefined,
     scratch: new ScratchFolder(join(folder, 'scratch')),
     sample: new QuerySample(now, () => undefined),
     log: pino({ level: 'trace' }, { write: line => void reached.push(line) }),

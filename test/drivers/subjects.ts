@@ -100,9 +100,13 @@ const asProgram: Subject = {
   name: 'programs',
   probe: '`ready`',
   codeOf: (version, isBroken) => ({
-    ...{ bundle: routelessBundleId, entry: 'program.mjs' },
+    bundle: routelessBundleId,
+    entry: 'program.mjs',
     program: {
-      ...{ bundle: `${version}`, ready: '/', config: [], volumes: { copy: { kind: 'folder' } } },
+      bundle: `${version}`,
+      ready: '/',
+      config: [],
+      volumes: { copy: { kind: 'folder' } },
       run: ['{node}', '-e', counterServer, '{data}', '{copy}', `${version}`],
       ...(version > 1 && { migrate: convert('* 100', isBroken === true ? 1 : 0), reverse: convert('/ 100') })
     }
@@ -139,7 +143,13 @@ let plans = 0
 export function plansOf(subject: Subject) {
   const chainId = (version: number): string => `${version}`.repeat(16)
   const planOf = (version: number, change: Partial<HostPlan> = {}, isBroken = false): HostPlan => ({
-    ...{ format: 1, plan: ++plans, className: 'Counter', past: [], future: [], steps: [], rollBack: undefined },
+    format: 1,
+    plan: ++plans,
+    className: 'Counter',
+    past: [],
+    future: [],
+    steps: [],
+    rollBack: undefined,
     object: { ...subject.codeOf(version, isBroken), version, chainId: chainId(version), revision: 1 },
     durability: 'os',
     limits: { loadMs: 60_000, drainMs: 1000, transformMs: 60_000, heapMiB: 64 },

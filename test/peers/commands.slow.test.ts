@@ -22,7 +22,10 @@ function run(line: string, keys = 'keys') {
   return runCaptured(
     line.split(' ').map(word => values[word] ?? word),
     {
-      ...{ cwd: folder, env: { INSTAR_DATA: 'peer-1', INSTAR_KEYS: keys }, canAsk: true, ask: async () => 'n' },
+      cwd: folder,
+      env: { INSTAR_DATA: 'peer-1', INSTAR_KEYS: keys },
+      canAsk: true,
+      ask: async () => 'n',
       out(text) {
         if (/Ctrl-C (to stop\.|closes)/.test(text)) setImmediate(interrupt)
       },

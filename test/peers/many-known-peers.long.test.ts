@@ -37,9 +37,20 @@ async function hearOfOthers(peer: LocalPeer, length: number): Promise<void> {
   const announced = Array.from({ length }, async () => {
     const key = await generateKeyPair('Ed25519')
     const statement: Announcement = {
-      ...{ format: 1, network, peer: key.publicKey.toString(), epoch: 1, seq: 1 },
+      format: 1,
+      network,
+      peer: key.publicKey.toString(),
+      epoch: 1,
+      seq: 1,
       certificate: Buffer.from(await admit(key.publicKey.toString())).toString('base64'),
-      ...{ class: className, groups: [], running, floor: 1, served: [1, 1], versions: [], newest: 1, instar: '0.0.0' }
+      class: className,
+      groups: [],
+      running,
+      floor: 1,
+      served: [1, 1],
+      versions: [],
+      newest: 1,
+      instar: '0.0.0'
     }
     others.push({ key, statement })
     return { envelope: await sealAnnouncement(statement, key), ageMs: 0 }

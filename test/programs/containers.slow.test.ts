@@ -9,12 +9,14 @@ import { at, authorOfStack, checked, options, patience, startStack, writeStack }
 
 test('each service has real users, process 1, a network, and the settings of its file', options, async () => {
   const web = {
-    ...{ ports: ['80'], tmpfs: ['/cache:size=2m'], shm_size: '3m', extra_hosts: ['mail:192.0.2.7'], hostname: 'front' },
-    ...{
-      secrets: ['key'],
-      volumes: ['named:/own', './bound:/srv', './media:/media'],
-      healthcheck: { test: 'pidof httpd' }
-    }
+    ports: ['80'],
+    tmpfs: ['/cache:size=2m'],
+    shm_size: '3m',
+    extra_hosts: ['mail:192.0.2.7'],
+    hostname: 'front',
+    secrets: ['key'],
+    volumes: ['named:/own', './bound:/srv', './media:/media'],
+    healthcheck: { test: 'pidof httpd' }
   }
   const worker = {
     volumes: ['shown:/srv:ro', './media/new/in:/in'],
@@ -61,8 +63,15 @@ test(
   async () => {
     const isHardened = 'grep -q "CapBnd:.0*20$$" /proc/self/status && ! touch /tmp/x'
     const web = {
-      ...{ ports: ['80'], networks: ['default', 'back'], volumes: ['./data:/data'], healthcheck: { test: isHardened } },
-      ...{ read_only: true, cap_drop: ['ALL'], cap_add: ['KILL'], mem_limit: '64m', working_dir: '/new' }
+      ports: ['80'],
+      networks: ['default', 'back'],
+      volumes: ['./data:/data'],
+      healthcheck: { test: isHardened },
+      read_only: true,
+      cap_drop: ['ALL'],
+      cap_add: ['KILL'],
+      mem_limit: '64m',
+      working_dir: '/new'
     }
     const db = { ports: ['5432:80'], networks: { back: { aliases: ['store'] } }, cap_drop: ['ALL'] }
     const author = await authorOfStack(
@@ -95,7 +104,9 @@ test(
     const web = { ...checked, ports: ['80'], volumes: ['./data:/data'] }
     const { author, peer } = await startStack({ web })
     const probe = {
-      ...{ network_mode: 'host', devices: ['/dev/zero:/dev/sensor'], volumes: web.volumes },
+      network_mode: 'host',
+      devices: ['/dev/zero:/dev/sensor'],
+      volumes: web.volumes,
       command: ['sh', '-c', 'head -c 1 /dev/sensor && readlink /proc/self/ns/net > /data/net && exec sleep 600'],
       healthcheck: { test: 'test -s /data/net' }
     }

@@ -54,7 +54,10 @@ function loadLayer(name: string): Buffer {
 
 function toServices(postgresql: string, mariadb: string, PGDATA = '/db/first') {
   const server = (name: string, port: number, environment: object) => ({
-    ...{ image: `./${name}`, volumes: [`${name}:/db`], expose: [port], environment },
+    image: `./${name}`,
+    volumes: [`${name}:/db`],
+    expose: [port],
+    environment,
     healthcheck: { test: 'case $$(cat /proc/net/tcp) in *" 0A "*) ;; *) exit 1; esac' }
   })
   return {

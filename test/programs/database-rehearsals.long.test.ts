@@ -27,7 +27,9 @@ import { defineProgram } from '@instar/simulator-runtime'
 export default defineProgram(defineContract('Notes', { look: get('/', json<string>()) }),
   { files: '${name}', run: ['{node}', 'main.mjs', '{data}'], volumes: { db: { kind: 'postgresql' } } })`
   const author = await Author.with({
-    ...{ 'one.ts': moduleOf('one'), 'two.ts': moduleOf('two'), url: `own:${server.create('notes')}` },
+    'one.ts': moduleOf('one'),
+    'two.ts': moduleOf('two'),
+    url: `own:${server.create('notes')}`,
     'one/main.mjs': program('one'),
     'two/main.mjs': program('two', `update notes set text = text || '+'`)
   })

@@ -76,16 +76,24 @@ function listing(root: string, folder = ''): string[] {
 }
 
 const expected = [
-  ...['.instar-image 755', `${imageTreePath} 644 17 foreign`, 'bin 755', 'bin/sh → /bin/su', 'bin/su 755 17 program'],
-  ...['bin/twin 755 17 program', 'dangling → ../../nowhere', `${long.slice(0, 200)} 755`, `${long.slice(0, 401)} 755`],
-  ...[
-    `${long} 644 17 long`,
-    'etc 755',
-    'etc/Case 644 17 upper',
-    'etc/a\\x2db 644 17 backslash',
-    'etc/case 644 17 lower'
-  ],
-  ...['etc/empty 644 17 ', 'etc/shadow 600 17 closed', 'private 700', 'tmp 1777']
+  '.instar-image 755',
+  `${imageTreePath} 644 17 foreign`,
+  'bin 755',
+  'bin/sh → /bin/su',
+  'bin/su 755 17 program',
+  'bin/twin 755 17 program',
+  'dangling → ../../nowhere',
+  `${long.slice(0, 200)} 755`,
+  `${long.slice(0, 401)} 755`,
+  `${long} 644 17 long`,
+  'etc 755',
+  'etc/Case 644 17 upper',
+  'etc/a\\x2db 644 17 backslash',
+  'etc/case 644 17 lower',
+  'etc/empty 644 17 ',
+  'etc/shadow 600 17 closed',
+  'private 700',
+  'tmp 1777'
 ]
 
 describe('the root of an image at a peer', () => {

@@ -105,7 +105,10 @@ async function writeImages(folder: string): Promise<void> {
   await writeImage(join(folder, 'postgresql'), {
     layers: [await layer('postgresql-trixie'), own],
     config: {
-      ...{ Entrypoint: ['/start'], User: 'postgres', StopSignal: 'SIGINT', Volumes: { [data]: {} } },
+      Entrypoint: ['/start'],
+      User: 'postgres',
+      StopSignal: 'SIGINT',
+      Volumes: { [data]: {} },
       Env: ['PATH=/usr/lib/postgresql/17/bin:/usr/bin', `PGDATA=${data}`]
     }
   })

@@ -59,7 +59,12 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
   await start()
   await peer.until('serves', ({ served }) => served !== undefined)
   return {
-    ...{ server, sql, author, peer, bind, start },
+    server,
+    sql,
+    author,
+    peer,
+    bind,
+    start,
     /** Publishes release two with this migration. */
     release: async (migration = `update notes set text = 'new'`, stable = '1h'): Promise<void> => {
       await writeFile(author.path('two/migration.sql'), migration)

@@ -209,7 +209,8 @@ export default ${body}`
 
 test('releases with two processes, a TCP endpoint and translators overlap', { timeout }, async () => {
   const author = await Author.with({
-    ...{ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') },
+    'one/main.mjs': server('one'),
+    'two/main.mjs': server('two'),
     'one.ts': moduleOf('one', 'defineProgram(v1, options)'),
     'two.ts': moduleOf(
       'two',

@@ -26,11 +26,9 @@ test(
       'share'
     ]
     const own: Layer = {
-      ...{
-        'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n',
-        'var/lib/postgresql/data/': { uid: 999 },
-        'tmp/': { mode: 0o1777 }
-      },
+      'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n',
+      'var/lib/postgresql/data/': { uid: 999 },
+      'tmp/': { mode: 0o1777 },
       'usr/lib/postgresql/16': { type: 'symlink', linkname: '/instar/release' },
       start:
         '#!/bin/sh -e\nPATH=/usr/lib/postgresql/$1/bin:$PATH\n[ -e $PGDATA/base ] || initdb\nshift\nexec "$@" -h "*" -k /tmp'

@@ -21,8 +21,13 @@ export function writeShellImage(author: Author, name: string, more: Layer = {}, 
   return writeImage(author.path(`${name}.tar`), {
     layers: [busybox(), { name, start, 'srv/sample': 'sample', 'www/cgi-bin/sh': shell, ...more }],
     config: {
-      ...{ Cmd: ['/start'], WorkingDir: '/srv', StopSignal: 'SIGUSR1', ExposedPorts: { '80/tcp': {} } },
-      ...{ Volumes: { '/data': {} }, Healthcheck: { Test: ['CMD', 'test', '-e', '/tmp/up'] }, ...config }
+      Cmd: ['/start'],
+      WorkingDir: '/srv',
+      StopSignal: 'SIGUSR1',
+      ExposedPorts: { '80/tcp': {} },
+      Volumes: { '/data': {} },
+      Healthcheck: { Test: ['CMD', 'test', '-e', '/tmp/up'] },
+      ...config
     }
   })
 }

@@ -35,7 +35,9 @@ async function createProgram() {
   const out = join(folder, 'out')
   const releaseWords = ['release', module, ...quickly, ...keys, '--out', out]
   return {
-    ...{ write, ballast, releaseWords },
+    write,
+    ballast,
+    releaseWords,
     release: (...words: string[]) => runInstar([...releaseWords, ...words]),
     publish: (...words: string[]) =>
       runInstar(['proposal', 'publish', join(out, 'proposal.json'), '--irreversible', ...keys, ...words])

@@ -25,8 +25,10 @@ test('the exit code 0 is a failure only with `restart: always`', options, async 
     volumes: ['./data:/data']
   })
   const { peer } = await startStack({
-    ...{ web: { ports: ['80'], volumes: ['./data:/data'] }, early: { command: ['true'] } },
-    ...{ once: job('once'), again: { ...job('again'), restart: 'always' } }
+    web: { ports: ['80'], volumes: ['./data:/data'] },
+    early: { command: ['true'] },
+    once: job('once'),
+    again: { ...job('again'), restart: 'always' }
   })
   await sh(peer, 'cd /data; touch end-once; while [ -e end-once ]; do sleep 0.1; done; touch end-again')
   await expect.poll(() => sh(peer, 'wc -l < /data/again'), patience).toBe('2')
@@ -39,7 +41,9 @@ test('an unchanged service gets one start too if it depends on a changed one', o
     code: { command: ['sh', '-c', `echo ${version} > /data/code`], volumes },
     cron: { command: ['sleep', '600'] },
     web: {
-      ...{ ports: ['80'], volumes, depends_on: { code: { condition: 'service_completed_successfully' } } },
+      ports: ['80'],
+      volumes,
+      depends_on: { code: { condition: 'service_completed_successfully' } },
       ...after('v=$(cat /data/code); [ -e /data/$v ] || { touch /data/$v; [ $v = 1 ] || exit 1; }')
     }
   })

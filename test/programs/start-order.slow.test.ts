@@ -9,7 +9,9 @@ test('a migration that fails halfway gets no second start, which would skip it',
   const stack = (version: number) => ({
     db: {},
     web: {
-      ...{ ports: ['80'], volumes: ['./data:/data'], depends_on: ['db'] },
+      ports: ['80'],
+      volumes: ['./data:/data'],
+      depends_on: ['db'],
       ...after(`[ -e /data/${version} ] || { touch /data/${version}; [ ${version} = 1 ] || exit 1; }`)
     }
   })

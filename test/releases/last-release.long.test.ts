@@ -36,9 +36,19 @@ async function expectNoBans({ home }: Installation, peers: readonly string[]): P
 
 /** An update leaves the installed command as it is. So these commands of the last release must work with this build. */
 const dailyCommands = [
-  ...['status', 'status newest', 'status --check', 'why', 'log --audit', 'network show', 'service config'],
-  ...['peer policy', 'peer policy keep-out on', 'peer policy --remove keep-out', 'peer gc --dry-run'],
-  ...['network renew --keys keys', 'ticket --keys keys']
+  'status',
+  'status newest',
+  'status --check',
+  'why',
+  'log --audit',
+  'network show',
+  'service config',
+  'peer policy',
+  'peer policy keep-out on',
+  'peer policy --remove keep-out',
+  'peer gc --dry-run',
+  'network renew --keys keys',
+  'ticket --keys keys'
 ]
 
 describe('the last release delivers this build', { timeout }, () => {

@@ -75,7 +75,14 @@ export const ownNode = `node_modules/node-${process.platform}-${process.arch}/bi
 
 /** A lean archive lacks the files that a peer never loads, because its programs are bundled. Its Node is a script that starts ours. */
 const leftOut = [
-  ...['*.ts', '*.md', 'docs', 'deps', 'packages/*/dist/[!b]*/*', 'chunk-*', 'prebuilds/[!l]*', ownNode],
+  '*.ts',
+  '*.md',
+  'docs',
+  'deps',
+  'packages/*/dist/[!b]*/*',
+  'chunk-*',
+  'prebuilds/[!l]*',
+  ownNode,
   ...readdirSync(join(clone, 'node_modules'))
     .filter(name => !/^(\.bin|@instar|@napi-rs|(classic-)?level|node-.*|@?msgpackr-extract|detect-libc)$/.test(name))
     .map(name => `node_modules/${name}`)

@@ -392,8 +392,11 @@ function report(peer: SimulatedPeer, kind: 'accepts' | 'refuses' | 'throws', was
   peer.input({
     fact: 'health',
     ...judged,
-    ...{ figures: { calls: 100, errors }, answered: 100 - errors, answers: answers(kind === 'accepts') },
-    ...{ before: { calls: 100, errors: wasBad ? 100 : 0 }, answersBefore: answers(!wasBad) }
+    figures: { calls: 100, errors },
+    answered: 100 - errors,
+    answers: answers(kind === 'accepts'),
+    before: { calls: 100, errors: wasBad ? 100 : 0 },
+    answersBefore: answers(!wasBad)
   })
 }
 

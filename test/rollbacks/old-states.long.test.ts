@@ -35,7 +35,10 @@ describe('peer restore', () => {
     const before = await objectsAt(peer)
     for (let i = 0; i < 3; i++) await before.at1.increment()
     await network.upgrade(peer, {
-      ...{ modules: [fixtureModule('counter-by-name')], back: 'copy', stable: '0s', retireAfter: '1h' }
+      modules: [fixtureModule('counter-by-name')],
+      back: 'copy',
+      stable: '0s',
+      retireAfter: '1h'
     })
     await peer.until('has committed', ({ running, versions }) => {
       const phase = versions.find(each => each.version === 2)?.phase

@@ -19,8 +19,11 @@ export async function patchUnderLoad(first: string, patch: string) {
   const stop = (): Promise<void> => writing.stop()
   try {
     await network.upgrade(peer, {
-      ...{ modules: [fixtureModule(patch)], schedule: 'manual', retireAfter: '1h' },
-      ...{ health: 'min-calls:20', stable: '1h' }
+      modules: [fixtureModule(patch)],
+      schedule: 'manual',
+      retireAfter: '1h',
+      health: 'min-calls:20',
+      stable: '1h'
     })
     await peer.until('waits for its operator', phaseOf(2, 'waiting'))
     await peer.control.approve(2)

@@ -6,8 +6,19 @@ import { Author } from '../fixtures/releases.js'
 
 const code = readFileSync(join(import.meta.dirname, '../fixtures/web-shop.mjs'), 'utf8')
 const flaws = [
-  ...['sound', 'new-look', 'all-500', 'invoices-500', 'refunds-500', 'no-stylesheet', 'empty-page', 'no-orders'],
-  ...['slow', 'lost-field', 'logout', 'no-login', 'lock-out']
+  'sound',
+  'new-look',
+  'all-500',
+  'invoices-500',
+  'refunds-500',
+  'no-stylesheet',
+  'empty-page',
+  'no-orders',
+  'slow',
+  'lost-field',
+  'logout',
+  'no-login',
+  'lock-out'
 ]
 
 /** The session of the customer, which no log, status or file of a peer may contain. */

@@ -34,7 +34,10 @@ export class RollOut {
           : [twinUpgrade(2, { schedule, probationMs: minute, stableMs: minute, retirement: { quietMs: day }, ...over })]
     }))
     this.simulation = new Simulation({
-      ...{ peers: size, seed: 1, faults, announceEveryMs: 1000 },
+      peers: size,
+      seed: 1,
+      faults,
+      announceEveryMs: 1000,
       config: peer => ({ labels: peer === this.last ? { ring: 'early' } : {} }),
       timing: { lookEveryMs: 5 * minute },
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)

@@ -29,7 +29,8 @@ const window = (from: string, to: string) => ({
 /** Starts peers and publishes version 2 with a six-hour deadline. On return, all peers know version 2, but none is ready to upgrade. */
 function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}, lateMs = 0): Simulation {
   const simulation = new Simulation({
-    ...{ peers, seed: 1 },
+    peers,
+    seed: 1,
     timing: { introduceGraceMs: hour, lookEveryMs: 10 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
   })

@@ -187,7 +187,8 @@ export class Author {
     if (isBad) this.#world.badUpdates.add(release)
     const { nowMs, deadline, deadlineSpread } = this.terms({})
     const schedule = {
-      ...{ strategy: { type: 'waves' } as const, deadlineSpreadMs: deadlineSpread },
+      strategy: { type: 'waves' } as const,
+      deadlineSpreadMs: deadlineSpread,
       deadline: new Date(nowMs + deadline).toISOString()
     }
     const instar = { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: minuteMs }
@@ -205,9 +206,16 @@ export class Author {
     } as const
     const strategy: Strategy = schedule === undefined ? { type: 'waves' } : strategies[schedule]
     return {
-      ...{ title: 'storm', notes: '', nowMs: this.#world.simulation.wallMs(), back },
-      ...{ schedule: { strategy, bundles: [], hints: [] }, deadline: 7 * dayMs, deadlineSpread: 10 * minuteMs },
-      ...{ stable: minuteMs, probation: 20_000, retireAfter }
+      title: 'storm',
+      notes: '',
+      nowMs: this.#world.simulation.wallMs(),
+      back,
+      schedule: { strategy, bundles: [], hints: [] },
+      deadline: 7 * dayMs,
+      deadlineSpread: 10 * minuteMs,
+      stable: minuteMs,
+      probation: 20_000,
+      retireAfter
     }
   }
 

@@ -213,8 +213,11 @@ it('does not give the folder for one base to a superseded version because the ot
 })
 
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
-  ...{ seed: 3, peersCount: channels.length },
-  ...{ isProgram, channels, steps }
+  seed: 3,
+  peersCount: channels.length,
+  isProgram,
+  channels,
+  steps
 })
 
 /** Orders of events that the search has found. */

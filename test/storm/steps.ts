@@ -70,8 +70,11 @@ const step = (weight: number, fields: object) => ({
   arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step>
 })
 const changeFields = {
-  ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
-  ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
+  flaw: sometimes(fc.constantFrom(...flaws)),
+  flawAt: sometimes(fc.nat(2)),
+  migrates: fc.boolean(),
+  hasExtra: fc.boolean(),
+  back: sometimes(fc.constantFrom('exact', 'none'), 4),
   extends: fc.boolean(),
   edit: sometimes(fc.constantFrom(...edits)),
   schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)

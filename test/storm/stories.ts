@@ -27,7 +27,11 @@ export async function after(peers: readonly string[] | number, steps: readonly S
   }
   await take({ does: 'return', thenMs: 10_000 }, ...steps)
   return {
-    ...{ storm, world, author, first, take },
+    storm,
+    world,
+    author,
+    first,
+    take,
     running: () => world.peers.map(each => each.state.running),
     had: () => world.machines.map(each => each.data?.had),
     /** Returns the options or the message of each refusal that the author's last command has met. */

@@ -116,7 +116,9 @@ export class World {
       timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 5 * minuteMs },
       // Every fourth peer has not opted in to updates of Instar.
       config: ({ index, disk }) => ({
-        ...{ instar: disk.instar ?? '0.5.0', programs: platform, holdMs: 30_000 },
+        instar: disk.instar ?? '0.5.0',
+        programs: platform,
+        holdMs: 30_000,
         ...(index % 4 < 3 && { updates: platform })
       }),
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
@@ -210,15 +212,15 @@ export class World {
     const halts = [...state.halted].map(([version, halt]) => ({ version, ...halt, at: 'then', signedBy: [] }))
     const trust = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
     const sources = {
-      ...{
-        trust,
-        contacts: { connected, ...(connected.size === 0 && { aloneSinceMs: 0 }) },
-        problems: [],
-        addresses: [],
-        banned: [],
-        building: []
-      },
-      ...{ fetches: new Map(), pausesMs: new Map(), callers: { callersOf: () => [] } }
+      trust,
+      contacts: { connected, ...(connected.size === 0 && { aloneSinceMs: 0 }) },
+      problems: [],
+      addresses: [],
+      banned: [],
+      building: [],
+      fetches: new Map(),
+      pausesMs: new Map(),
+      callers: { callersOf: () => [] }
     }
     return statusOf(state, sources as unknown as StatusSources, peer.now)
   }
@@ -358,15 +360,15 @@ export class World {
     const [errors, accepted] = [flaw === 'errors' ? count : 0, flaw === 'errors' || flaw === 'refusals' ? 0 : count]
     const answers = { count, accepted, timed: count, medianMs: 5 }
     peer.input({
-      ...{
-        fact: 'health',
-        version,
-        round,
-        answered: accepted,
-        failingRoutes: flaw === 'route' ? [rareRead.route] : []
-      },
-      ...{ figures: { calls: count, errors }, before: { calls: 100, errors: 0 } },
-      ...{ answers, answersBefore: { count: 100, accepted: 100, timed: 100, medianMs: 5 } }
+      fact: 'health',
+      version,
+      round,
+      answered: accepted,
+      failingRoutes: flaw === 'route' ? [rareRead.route] : [],
+      figures: { calls: count, errors },
+      before: { calls: 100, errors: 0 },
+      answers,
+      answersBefore: { count: 100, accepted: 100, timed: 100, medianMs: 5 }
     })
   }
 

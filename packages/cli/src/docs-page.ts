@@ -11,13 +11,11 @@ export function toDocsPage(program: Command): string {
     '',
     'This page is generated from the help texts of the program (`npm run reference`).',
     '',
-    ...[
-      'With `--json`, commands print one JSON object per line, for scripts. Errors have the form `{"error":{"code","message","detail"}}`.',
-      'The option `--data` selects the peer by its data directory. The default directory is the value of the environment variable `INSTAR_DATA` if it is set, and otherwise `.instar` in the current folder.',
-      'A command refuses an option that it would ignore. With `--dry-run`, a command asks for no confirmation and changes nothing.',
-      'When a command prints text from other peers or from authors, it replaces each control character with a space. `--json` prints these texts unchanged.',
-      'Colours appear only on terminals, and `NO_COLOR` turns them off. Durations have the form `500ms`, `10s`, `5m`, `2h` or `7d`.'
-    ],
+    'With `--json`, commands print one JSON object per line, for scripts. Errors have the form `{"error":{"code","message","detail"}}`.',
+    'The option `--data` selects the peer by its data directory. The default directory is the value of the environment variable `INSTAR_DATA` if it is set, and otherwise `.instar` in the current folder.',
+    'A command refuses an option that it would ignore. With `--dry-run`, a command asks for no confirmation and changes nothing.',
+    'When a command prints text from other peers or from authors, it replaces each control character with a space. `--json` prints these texts unchanged.',
+    'Colours appear only on terminals, and `NO_COLOR` turns them off. Durations have the form `500ms`, `10s`, `5m`, `2h` or `7d`.',
     '',
     '## Exit codes',
     '',

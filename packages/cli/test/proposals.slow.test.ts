@@ -293,8 +293,10 @@ describe('instar proposal publish', () => {
     expect(out).toMatch(/Not reached: 1 silent member \(\S*absent\)[^]*Not confirmed: 1 live member \(\S*cutOff\)/)
     expect(out).toContain(meaning)
     expect(objectsOf((await instar([...halt, '--yes', '--json'])).out)).toContainEqual({
-      ...{ heard: 1, connected: 1 },
-      ...{ silentMembers: ['12D3KooW-absent'], unconfirmedMembers: ['12D3KooW-cutOff'] }
+      heard: 1,
+      connected: 1,
+      silentMembers: ['12D3KooW-absent'],
+      unconfirmedMembers: ['12D3KooW-cutOff']
     })
   })
 })

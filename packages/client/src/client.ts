@@ -192,7 +192,11 @@ export class Client {
     const { className = known?.class ?? '', version = known?.running ?? 1, method, kind, signal, retry = true } = call
     return callWithValues(`${className}.${method}`, call.args, args => {
       const target: Call = {
-        ...{ className, version, method, args, remainingMs: call.deadlineMs ?? this.#timeouts.callMs },
+        className,
+        version,
+        method,
+        args,
+        remainingMs: call.deadlineMs ?? this.#timeouts.callMs,
         ...defined({ kind, signal })
       }
       return retry ? this.#caller.call(() => [peer], target) : this.#caller.send(peer, target)

@@ -80,14 +80,22 @@ export function repair(
 
 /** Turns a class upgrade into a patch of version 1's class. */
 export const asPatch: Partial<ClassUpgrade> = {
-  ...{ oldClass: 'Counter1', newClass: 'Counter1', compatible: true, future: undefined, past: undefined },
-  ...{ transform: 'none', back: 'exact' }
+  oldClass: 'Counter1',
+  newClass: 'Counter1',
+  compatible: true,
+  future: undefined,
+  past: undefined,
+  transform: 'none',
+  back: 'exact'
 }
 
 /** Turns a class upgrade into an extension of version 1's class. */
 export const asExtension: Partial<ClassUpgrade> = {
   ...asPatch,
-  ...{ compatible: false, adds: 'the method has', future: 'direct', past: 'direct' }
+  compatible: false,
+  adds: 'the method has',
+  future: 'direct',
+  past: 'direct'
 }
 
 /** Creates the class `Gateway` in version 1, or else a patch of it. It calls the contract that `Counter` has at version `called`. */

@@ -224,8 +224,13 @@ describe('a peer with a different version history', () => {
       const chainId = (version: number): string => chainIdPrefix(log, version)!
       const announcement: Announcement = {
         ...peer.announced!,
-        ...{ peer: `12D3KooW${'x'.repeat(36)}`, epoch: 1, seq, floor: 1, running: { version: 1, chainId: chainId(1) } },
-        ...{ versions: [{ version: 2, chainId: chainId(2), phase: 'trial' }], ...over }
+        peer: `12D3KooW${'x'.repeat(36)}`,
+        epoch: 1,
+        seq,
+        floor: 1,
+        running: { version: 1, chainId: chainId(1) },
+        versions: [{ version: 2, chainId: chainId(2), phase: 'trial' }],
+        ...over
       }
       peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
     }

@@ -21,7 +21,9 @@ class World {
 
   constructor(compact: boolean) {
     const simulation = new Simulation({
-      ...{ peers: 1, seed: 1, compact },
+      peers: 1,
+      seed: 1,
+      compact,
       faults: {
         rehearseState: () => (this.rehearsal === 'fails' ? { cause: 'it exits', transient: false } : undefined),
         untested: () => {

@@ -3,7 +3,9 @@ import { contractIdOf, flawOfMemberCalls, programsCalledBy, type Program } from 
 import { classUpgrade, gateway, logOf } from './descriptors.js'
 
 const programOf = (word: string, endpoints?: Program['endpoints']): Program => ({
-  ...{ files: { any: '0'.repeat(64) }, run: ['x', word], config: [] },
+  files: { any: '0'.repeat(64) },
+  run: ['x', word],
+  config: [],
   ...(endpoints && { endpoints })
 })
 const open = programOf('', { port: { kind: 'http', openTo: ['Gateway'] }, admin: { kind: 'http' } })

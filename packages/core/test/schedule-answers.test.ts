@@ -18,7 +18,9 @@ function publish(
 ) {
   const asked: ScheduleInputs[] = []
   const simulation = new Simulation({
-    ...{ peers: 1, seed: 1, ...options },
+    peers: 1,
+    seed: 1,
+    ...options,
     evaluate(effect) {
       asked.push(effect.inputs)
       return answer(effect)

@@ -17,8 +17,16 @@ const refOf = (version: number) => ({ version, chainId: log[version - 1]!.chainI
 /** Restarts a peer whose journal has version 2 in this phase. `input` returns the effects of one step, without timers and writes. */
 function restart(phase: Phase, isLoadingRoster: boolean, ...before: Fact[]) {
   const state = createPeerState({
-    ...{ peer: 'p', className: 'Counter1', groups: [], labels: {}, instar: '0.0.0', alone: true, archive: false },
-    ...{ namedPeers: new Set<string>(), timing: defaultTiming, policy: defaultPolicy }
+    peer: 'p',
+    className: 'Counter1',
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: true,
+    archive: false,
+    namedPeers: new Set<string>(),
+    timing: defaultTiming,
+    policy: defaultPolicy
   })
   const input = (fact: Fact, monoMs = 0) =>
     step(state, { ...fact, now: { wallMs: Date.parse('2026-01-01') + monoMs, monoMs } }).effects.filter(

@@ -147,8 +147,10 @@ describe.each(table)(
 it('a completed restore is not repeated when the same version runs again', () => {
   const [one, two] = [refOf(log, 1), refOf(log, 2)]
   const ended: JournalEntry[] = [
-    ...[...journalWith('committed', 2), { type: 'restore', ...one, atMs: 0 } as const],
-    ...[{ type: 'running', ...one } as const, { type: 'phase', ...two, phase: 'known' } as const]
+    ...journalWith('committed', 2),
+    { type: 'restore', ...one, atMs: 0 } as const,
+    { type: 'running', ...one } as const,
+    { type: 'phase', ...two, phase: 'known' } as const
   ]
   expect(boot(ended, 1).policy.hold).toBeUndefined()
 })
@@ -180,11 +182,9 @@ describe.each(walks)(
     const last = refOf(walked, 3)
     const [joined, began] = journalWith(undefined, 1)
     const entries: JournalEntry[] = [
-      ...[
-        { ...joined, chainId: refOf(walked, 1).chainId } as JournalEntry,
-        began!,
-        { type: 'walk', from: 1, ...last } as const
-      ],
+      { ...joined, chainId: refOf(walked, 1).chainId } as JournalEntry,
+      began!,
+      { type: 'walk', from: 1, ...last } as const,
       ...(running === 3 ? [{ type: 'running', ...last } as const] : []),
       ...(phase === undefined ? [] : [{ type: 'phase', ...last, phase } as const])
     ]

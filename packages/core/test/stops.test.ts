@@ -194,8 +194,12 @@ describe('a resume', () => {
       }))
       const announcement = {
         ...peer.announced!,
-        ...{ peer: `12D3KooW${name.padEnd(36, 'x')}`, running: running!, versions: [{ ...second!, phase }] },
-        ...{ floor: 1, epoch: 1, seq: ++seq }
+        peer: `12D3KooW${name.padEnd(36, 'x')}`,
+        running: running!,
+        versions: [{ ...second!, phase }],
+        floor: 1,
+        epoch: 1,
+        seq: ++seq
       }
       peer.input({ fact: 'announcement', announcement, ageMs, admission: certificate })
     }

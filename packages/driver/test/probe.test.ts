@@ -4,7 +4,13 @@ import type { CallPort } from '../src/driver.js'
 import { askProbe } from '../src/probe.js'
 
 const probe: Extract<Effect, { effect: 'probe' }> = {
-  ...{ effect: 'probe', id: 1, version: 2, className: 'Counter', revision: 2, method: 'get', args: '[]' },
+  effect: 'probe',
+  id: 1,
+  version: 2,
+  className: 'Counter',
+  revision: 2,
+  method: 'get',
+  args: '[]',
   timeoutMs: 200
 }
 

@@ -61,7 +61,9 @@ export class EndpointListeners {
       .flatMap(each => [...each.run, ...Object.values(each.env ?? {})])
       .join(' ')
     return this.#endpoints.map(({ name, kind, host, port }) => ({
-      ...{ name, kind, port },
+      name,
+      kind,
+      port,
       // Without the placeholder, the program chooses its own address.
       ...defined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
       listeners: name === mainEndpoint ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()

@@ -85,7 +85,13 @@ export async function startListener({
   if (subscribe === undefined) open()
   const outcomes: string[] = []
   const listener = new Listener({
-    ...{ limits, holdMs, keys, access, sample, programGate: gate, log: pino({ enabled: false }) },
+    limits,
+    holdMs,
+    keys,
+    access,
+    sample,
+    programGate: gate,
+    log: pino({ enabled: false }),
     settings: { address: '0', ...settings },
     assets: () => assets,
     served: () => serving,

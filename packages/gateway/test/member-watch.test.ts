@@ -9,16 +9,16 @@ import { MemberWatch } from '../src/member-watch.js'
 /** Watches a network with two classes. Version 2 renames `Counter1` to `Counter2`. Certificates allow the groups `g` and `h`. */
 function watchAs(own: Admission) {
   const state = createPeerState({
-    ...{
-      peer: 'self',
-      className: 'Counter1',
-      groups: ['g', 'x'],
-      labels: {},
-      instar: '',
-      alone: false,
-      archive: false
-    },
-    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+    peer: 'self',
+    className: 'Counter1',
+    groups: ['g', 'x'],
+    labels: {},
+    instar: '',
+    alone: false,
+    archive: false,
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    namedPeers: new Set<string>()
   })
   state.log = logOf([classUpgrade(1), gateway(1, 1)], [classUpgrade(2)])
   const now = { wallMs: 1, monoMs: 0 }
@@ -26,8 +26,11 @@ function watchAs(own: Admission) {
   onTestFinished(() => stopping.abort())
   const createWatch = (signal: AbortSignal) =>
     new MemberWatch({
-      ...{ state: () => state, ownAdmission: () => own },
-      ...{ now: () => now, onChange: () => undefined, signal }
+      state: () => state,
+      ownAdmission: () => own,
+      now: () => now,
+      onChange: () => undefined,
+      signal
     })
   const watch = createWatch(stopping.signal)
   const hear = (peer: string, admission: object, said: Partial<Announcement> = {}): void => {

@@ -35,8 +35,12 @@ async function open(way: string) {
   gate.open({ revision: 1, ports: new Map([['port', outer]]) })
   const ignore = () => undefined
   const listener = new TcpListener({
-    ...{ settings: { address: '0' }, gate, holdMs: 60_000 },
-    ...{ health: { connected: () => ignore }, refusal: ignore, log: { warn: ignore } }
+    settings: { address: '0' },
+    gate,
+    holdMs: 60_000,
+    health: { connected: () => ignore },
+    refusal: ignore,
+    log: { warn: ignore }
   })
   const { port, stop } =
     way === 'a member'

@@ -34,7 +34,10 @@ export function createSubscriptions() {
 /** Returns the routes of the versions from 1 on. Each entry has the revision of a version's contract, and its state. */
 export function toRoutes(...versions: Array<[revision: number, state?: VersionRoute['state']]>) {
   const entries = versions.map(([revision, state = 'served'], at) => ({
-    ...{ version: at + 1, className: 'Notes', chainId: '', state },
+    version: at + 1,
+    className: 'Notes',
+    chainId: '',
+    state,
     ...(state === 'served' && { revision })
   }))
   return {

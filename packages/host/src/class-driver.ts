@@ -46,7 +46,10 @@ export class ClassDriver extends HostManager implements Driver {
     const served = this.lastServed()
     const serving = served && { ...served.plan, steps: [], reverse: [] }
     const init: StateRehearsalInit = {
-      ...{ ...this.#forRehearsal(rehearsal.signal), ...rehearsal, stateDirectory, ...(watch && { watch }) },
+      ...this.#forRehearsal(rehearsal.signal),
+      ...rehearsal,
+      stateDirectory,
+      ...(watch && { watch }),
       // The data of `instar dev` is only for tests, so a loss must not stop its author.
       ...(dev === undefined && defined({ counts })),
       running: keepsState(plan) ? serving : undefined,

@@ -272,21 +272,37 @@ function aliasesOf(
 
 /** The keys of a service that a release uses. */
 const usedKeys = new Set([
-  ...['image', 'platform', 'command', 'entrypoint', 'environment', 'env_file', 'user', 'working_dir', 'healthcheck'],
-  ...[
-    'ports',
-    'expose',
-    'volumes',
-    'tmpfs',
-    'shm_size',
-    'secrets',
-    'depends_on',
-    'links',
-    'container_name',
-    'hostname'
-  ],
-  ...['extra_hosts', 'restart', 'stop_grace_period', 'stop_signal', 'network_mode', 'cap_add', 'devices'],
-  ...['cap_drop', 'read_only', 'mem_limit', 'pids_limit', 'cpus']
+  'image',
+  'platform',
+  'command',
+  'entrypoint',
+  'environment',
+  'env_file',
+  'user',
+  'working_dir',
+  'healthcheck',
+  'ports',
+  'expose',
+  'volumes',
+  'tmpfs',
+  'shm_size',
+  'secrets',
+  'depends_on',
+  'links',
+  'container_name',
+  'hostname',
+  'extra_hosts',
+  'restart',
+  'stop_grace_period',
+  'stop_signal',
+  'network_mode',
+  'cap_add',
+  'devices',
+  'cap_drop',
+  'read_only',
+  'mem_limit',
+  'pids_limit',
+  'cpus'
 ])
 
 /** The keys of which a release uses a part. Each function lists the other keys inside. */
@@ -312,9 +328,23 @@ const every = (pattern: RegExp) => (value: unknown) => [value].flat().every(each
 const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
   ...Object.fromEntries(
     [
-      ...['build', 'pull_policy', 'develop', 'attach', 'labels', 'label_file', 'annotations', 'logging'],
-      ...['init', 'tty', 'stdin_open', 'ulimits'],
-      ...['cpu_shares', 'mem_reservation', 'memswap_limit', 'mem_swappiness', 'oom_score_adj']
+      'build',
+      'pull_policy',
+      'develop',
+      'attach',
+      'labels',
+      'label_file',
+      'annotations',
+      'logging',
+      'init',
+      'tty',
+      'stdin_open',
+      'ulimits',
+      'cpu_shares',
+      'mem_reservation',
+      'memswap_limit',
+      'mem_swappiness',
+      'oom_score_adj'
     ].map(key => [key, always])
   ),
   networks: value => !/"(ipv[46]_address|mac_address|link_local_ips)"/.test(JSON.stringify(value)),

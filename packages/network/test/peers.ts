@@ -106,7 +106,8 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const { identity, bootEpoch, store, audit } = directory
   const startedMs = (init.now ?? Date.now)()
   const run = await RunRecord.open({
-    ...{ store, log },
+    store,
+    log,
     id: randomBytes(8).toString('hex'),
     startedMs: () => startedMs
   })
@@ -149,13 +150,15 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     log
   })
   const state = createPeerState({
-    ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0' },
-    ...{
-      namedPeers: (init.isJoining === true ? init.namedPeers : undefined) ?? new Set(),
-      timing: defaultTiming,
-      policy: defaultPolicy,
-      archive: false
-    },
+    peer: overlay.peerId,
+    className: undefined,
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    namedPeers: (init.isJoining === true ? init.namedPeers : undefined) ?? new Set(),
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    archive: false,
     alone: init.isJoining !== true
   })
   const announcements = new Announcements({

@@ -106,7 +106,14 @@ function publish(log: VersionLog, { steps, classes, notes = '', runtime = '>=0.0
   const place = { version, supersedes, ...defined({ channels, includes, withoutUpgradeFrom, reverts, instar }) }
   const sources = [...parentsOf(place), ...supersedes].filter(each => !withoutUpgradeFrom?.includes(each))
   return appendVersion(log, {
-    ...{ format: 1, network, previous, title: `version ${version}`, notes, createdAt, runtime, ...place },
+    format: 1,
+    network,
+    previous,
+    title: `version ${version}`,
+    notes,
+    createdAt,
+    runtime,
+    ...place,
     ...(steps && { steps: [{ className: 'Shop', files: {}, gone: [], accepted: [], had: {}, ...steps }] }),
     classes: sources.flatMap(from => (classes ?? [change]).map(each => toUpgrade(each, log, from, baseOf(place))))
   })
@@ -121,7 +128,12 @@ function toUpgrade(change: Change, log: VersionLog, from: number, base: number):
     createProgram(code, defined({ ...inherited?.program, migrate: undefined, ...settings }))
   const compatible = before?.contract === contract
   return {
-    ...{ transform: 'none', durability: 'os', schedule, probationMs: 0, stableMs: 0, retirement: { quietMs: 0 } },
+    transform: 'none',
+    durability: 'os',
+    schedule,
+    probationMs: 0,
+    stableMs: 0,
+    retirement: { quietMs: 0 },
     ...defined({ from: from === log.length ? undefined : from, oldClass: before?.newClass, program }),
     newClass,
     contract,

@@ -26,10 +26,25 @@ async function continueCopy(id: string, init: DirectoryCopyInit, step: 'catchUp'
 }
 
 const channel = new Channel(message => process.send?.(message), {
-  ...{ ...noLinks, ...dataFolder, ...imageFiles, ...owners, deduplicateAside },
-  ...{ adoptDirectory, countDifferences, removeDirectory, sizeWithin, syncTree, writeClaim, writtenFilesIn },
-  ...{ findRootDatabases, hasSameFiles, sizeOfChanges },
-  ...{ loadFingerprints, saveFingerprints, continueCopy, forgetCopy: (id: string) => copies.delete(id) }
+  ...noLinks,
+  ...dataFolder,
+  ...imageFiles,
+  ...owners,
+  deduplicateAside,
+  adoptDirectory,
+  countDifferences,
+  removeDirectory,
+  sizeWithin,
+  syncTree,
+  writeClaim,
+  writtenFilesIn,
+  findRootDatabases,
+  hasSameFiles,
+  sizeOfChanges,
+  loadFingerprints,
+  saveFingerprints,
+  continueCopy,
+  forgetCopy: (id: string) => copies.delete(id)
 })
 process.on('message', (message: Message) => channel.receive(message))
 // A service manager may signal all processes, while the peer still needs its helper.

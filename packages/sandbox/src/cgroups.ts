@@ -63,8 +63,11 @@ export class Cgroups {
     if (this.#usable.length === 0) return undefined
     const outer = this.#placed.get(insideId)
     const request = outer?.request ?? {
-      ...{ group, leaf: randomBytes(4).toString('hex'), isRehearsal: reach?.isRehearsal === true },
-      ...{ ofProgram: this.#limits, ofContainer: reach?.container?.limits ?? {} }
+      group,
+      leaf: randomBytes(4).toString('hex'),
+      isRehearsal: reach?.isRehearsal === true,
+      ofProgram: this.#limits,
+      ofContainer: reach?.container?.limits ?? {}
     }
     const sinceMs = performance.now()
     // The processes of a check end with it. They pile up only in a container, as zombies, and that takes time.

@@ -12,15 +12,21 @@ it('one network needs neither routes nor rules', () => {
 
 it('the peer reaches each container on its first bridge, and forwards nothing between bridges', () => {
   expect(toBridgeCommands('peer', all).filter(line => !line.startsWith('link'))).toEqual([
-    ...['address add peer/27 dev bridge0', 'rule add iif bridge0 prohibit'],
-    ...['address add peer/32 dev bridge1', 'rule add iif bridge1 prohibit', 'route add db dev bridge1']
+    'address add peer/27 dev bridge0',
+    'rule add iif bridge0 prohibit',
+    'address add peer/32 dev bridge1',
+    'rule add iif bridge1 prohibit',
+    'route add db dev bridge1'
   ])
 })
 
 it('a container has a route to each neighbour that is only on a later bridge', () => {
   expect(toMemberCommands(db, all)).toEqual(['address add db/27 dev eth0', 'link set eth0 up'])
   expect(toMemberCommands(web, all)).toEqual([
-    ...['address add web/27 dev eth1', 'link set eth1 up'],
-    ...['address add web/32 dev eth2', 'link set eth2 up', 'route add db dev eth2']
+    'address add web/27 dev eth1',
+    'link set eth1 up',
+    'address add web/32 dev eth2',
+    'link set eth2 up',
+    'route add db dev eth2'
   ])
 })

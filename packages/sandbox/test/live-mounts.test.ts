@@ -26,8 +26,11 @@ it.each([
 
 it('R23: a folder with a mount below it is rebuilt without its sockets and its hidden paths', () => {
   expect(split('/mnt', ['disk', 'a.txt', 'a.sock', 'link', 'keys', 'missing'])).toEqual([
-    ...['rebuilt /mnt /to', 'overlay /mnt/disk /to/disk', 'bind /mnt/a.txt /to/a.txt'],
-    ...['cover /mnt/a.sock /to/a.sock', 'link target /to/link']
+    'rebuilt /mnt /to',
+    'overlay /mnt/disk /to/disk',
+    'bind /mnt/a.txt /to/a.txt',
+    'cover /mnt/a.sock /to/a.sock',
+    'link target /to/link'
   ])
 })
 

@@ -42,7 +42,12 @@ describe('the sandbox of a peer', () => {
 
   it('shows only the system by default, and hides the peer, the home and private files', () => {
     expect(toSandbox(peer, {}, createMachine())).toEqual({
-      ...{ bubblewrap: ['/bin/bwrap'], system: ['/usr'], read: [], write: [], granted: [], home: peer.home },
+      bubblewrap: ['/bin/bwrap'],
+      system: ['/usr'],
+      read: [],
+      write: [],
+      granted: [],
+      home: peer.home,
       hide: ['/peer', '/home/ada', '/etc/private', '/usr/local/private'],
       hostile: [peer.state, peer.scratch, peer.home]
     })
@@ -50,7 +55,10 @@ describe('the sandbox of a peer', () => {
 
   it('lets a service write only to the paths of sandbox.write, and distrusts their links', () => {
     expect(toSandbox(peer, { read: ['/a/'], write: ['/b'], installed: ['/instar'] }, createMachine())).toMatchObject({
-      ...{ system: ['/usr', '/instar'], read: ['/a'], write: ['/b'], granted: ['/a', '/b'] },
+      system: ['/usr', '/instar'],
+      read: ['/a'],
+      write: ['/b'],
+      granted: ['/a', '/b'],
       hostile: [peer.state, peer.scratch, peer.home, '/b']
     })
   })
@@ -69,7 +77,9 @@ describe('the view of a command', () => {
       read: ['/run/resolver', '/usr', '/photos', '/code'],
       write: ['/uploads', '/peer/home', { from: '/data', to: '/data' }],
       temporary: ['/tmp', '/var/tmp', '/cache'],
-      ...{ hide: ['/peer', '/data/old'], shared: [], hostile: ['/uploads'] }
+      hide: ['/peer', '/data/old'],
+      shared: [],
+      hostile: ['/uploads']
     })
   })
 

@@ -126,8 +126,13 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
     return () => launcher.killAll()
   })
   const commandOf = (script: string): Command => ({
-    ...{ argv: ['sh', '-c', script], cwd: media, env: {}, reach: { write: [media] } },
-    ...{ version: 1, source: 'program', stopMs: 600_000 }
+    argv: ['sh', '-c', script],
+    cwd: media,
+    env: {},
+    reach: { write: [media] },
+    version: 1,
+    source: 'program',
+    stopMs: 600_000
   })
   const wrapperOf = (peer: number): number =>
     childrenOf(peer).find(pid => readProc(`${pid}/cmdline`).includes('bwrap\0')) ?? 0

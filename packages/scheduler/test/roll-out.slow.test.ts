@@ -57,7 +57,9 @@ describe(`a roll-out to up to 2,000 peers that join and leave, two of them disho
 
   it('gradual spreads the upgrades evenly', () => {
     const { isDone, endedMs, progress } = rollOut({
-      ...{ ...common, stepMs: minutes(30), schedule: gradual({ overMs: hours(12) }) }
+      ...common,
+      stepMs: minutes(30),
+      schedule: gradual({ overMs: hours(12) })
     })
     expect(isDone).toBe(true)
     expect(endedMs).toBeLessThan(hours(16))

@@ -150,8 +150,15 @@ function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly 
             approved: init.isApproved?.(each, nowMs) ?? false,
             stableMs: init.trialMs,
             self: {
-              ...{ peer, class: name, groups, labels, readyMs, place },
-              ...{ running: 1, phase: 'introduced', callsPerSecond: load }
+              peer,
+              class: name,
+              groups,
+              labels,
+              readyMs,
+              place,
+              running: 1,
+              phase: 'introduced',
+              callsPerSecond: load
             },
             members: members.filter(other => other.peer !== peer),
             isWholeClass,
@@ -172,8 +179,14 @@ function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly 
 function factsAbout(member: Member, nowMs: number): PeerFacts {
   const phase = member.lie ?? member.phase
   return {
-    ...{ peer: member.peer, class: member.class, groups: member.groups, labels: member.labels, place: member.place },
-    ...{ phase, running: phase === 'committed' || phase === 'trial' ? version : 1, load: 0 },
+    peer: member.peer,
+    class: member.class,
+    groups: member.groups,
+    labels: member.labels,
+    place: member.place,
+    phase,
+    running: phase === 'committed' || phase === 'trial' ? version : 1,
+    load: 0,
     reachable: member.lostMs === undefined || nowMs - member.lostMs <= silentMs,
     overstays: false
   }

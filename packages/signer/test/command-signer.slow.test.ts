@@ -35,7 +35,7 @@ async function keyOfProgram(
   )
   const command = [process.execPath, './program.mjs', 'an argument; rm -rf $HOME']
   const times = timeoutMs === undefined ? {} : { timeoutMs }
-  await addKeys(directory, [{ role: 'targets', ...{ key: pair.key, command, ...times } }], 'unencrypted')
+  await addKeys(directory, [{ role: 'targets', key: pair.key, command, ...times }], 'unencrypted')
   return { pair, signer: (await loadKeystore(directory)).keysFor('targets')[0]! }
 }
 
@@ -106,7 +106,7 @@ describe('a signing command', () => {
 
   it('is reported if its program does not exist', async () => {
     const { key } = createKeyPair()
-    await addKeys(directory, [{ role: 'targets', ...{ key, command: ['./no-such-program'] } }], 'unencrypted')
+    await addKeys(directory, [{ role: 'targets', key, command: ['./no-such-program'] }], 'unencrypted')
     const [signer] = (await loadKeystore(directory)).keysFor('targets')
     await expect(signer!.sign(bytes)).rejects.toMatchObject(refused('cannot be started'))
   })

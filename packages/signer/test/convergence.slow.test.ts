@@ -52,14 +52,22 @@ beforeAll(async () => {
   const three = nextDescriptor(afterTwo)
   const keys = { ...keysOf(net), timestamp: [t[1]!] }
   life = [
-    ...[...created, one],
-    ...[first, await signTargets(2, [one, two], [authors[1]!, authors[2]!]), two],
-    ...[await signSnapshot(2, 2, s[0]!), await signTimestamp(2, 2, t[0]!)],
-    ...[await signSnapshot(3, 1, s[1]!), await signTimestamp(3, 3, t[1]!, 8 * dayMs)],
-    ...[await signTimestamp(4, 2, t[1]!, 5 * dayMs), await signTimestamp(5, 2, t[0]!, 7.5 * dayMs)],
+    ...created,
+    one,
+    first,
+    await signTargets(2, [one, two], [authors[1]!, authors[2]!]),
+    two,
+    await signSnapshot(2, 2, s[0]!),
+    await signTimestamp(2, 2, t[0]!),
+    await signSnapshot(3, 1, s[1]!),
+    await signTimestamp(3, 3, t[1]!, 8 * dayMs),
+    await signTimestamp(4, 2, t[1]!, 5 * dayMs),
+    await signTimestamp(5, 2, t[0]!, 7.5 * dayMs),
     await signDocument(nextRoot(2, keys, { targets: 2 }), keys.root),
-    ...[await signTargets(3, [one, two, three], [authors[0]!, authors[2]!]), three],
-    ...[await signSnapshot(5, 3, s[0]!), await signTimestamp(6, 5, t[1]!, 7.75 * dayMs)]
+    await signTargets(3, [one, two, three], [authors[0]!, authors[2]!]),
+    three,
+    await signSnapshot(5, 3, s[0]!),
+    await signTimestamp(6, 5, t[1]!, 7.75 * dayMs)
   ]
   final = settled(emptyTrust(net.network), life)
   const other = nextDescriptor(afterTwo, 'another third')

@@ -66,19 +66,27 @@ beforeAll(async () => {
   const resume = orderAt(atTwo, 2, { order: 'resume' })
   const decided = { decisions: [{ version: 3, keep: target(other).hash }] }
   life = [
-    ...[...Object.values(net.created.documents), one, second, two],
-    ...[await signHalt(2, [orderAt(atTwo, 2)], [halt[0]!]), await signHalt(2, [resume], [halt[1]!])],
+    ...Object.values(net.created.documents),
+    one,
+    second,
+    two,
+    await signHalt(2, [orderAt(atTwo, 2)], [halt[0]!]),
+    await signHalt(2, [resume], [halt[1]!]),
     await signHalt(3, [orderAt(atTwo, 1)], [halt[0]!]),
     await signAdmission(2, admission),
-    ...[await signSnapshot(2, { targets: 2, halt: 2, admission: 1 }, snapshot[0]!)],
-    ...[await signSnapshot(3, { targets: 2, admission: 2 }, snapshot[1]!), await signTimestamp(3, 3, timestamp[1]!)],
-    ...[await signTargets(3, [one, two, three], [a!, c!], year, after), three],
-    ...[await signHalt(4, [orderAt(atTwo, 3, { unload: true })], [newHalt])],
-    ...[await signTargets(4, [one, two, other], [b!, c!], year, after), other],
+    await signSnapshot(2, { targets: 2, halt: 2, admission: 1 }, snapshot[0]!),
+    await signSnapshot(3, { targets: 2, admission: 2 }, snapshot[1]!),
+    await signTimestamp(3, 3, timestamp[1]!),
+    await signTargets(3, [one, two, three], [a!, c!], year, after),
+    three,
+    await signHalt(4, [orderAt(atTwo, 3, { unload: true })], [newHalt]),
+    await signTargets(4, [one, two, other], [b!, c!], year, after),
+    other,
     await signDocument({ ...nextRoot(2, keysOf(net), { targets: 2 }), instar: decided }, root),
     // Peers may disagree about which halts were signed with the lost key. A halt document from the new key ends the disagreement, because
     // it has an order for each of the two versions.
-    ...[await signAdmission(3, admission), await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt])],
+    await signAdmission(3, admission),
+    await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt]),
     await signSnapshot(4, { targets: 4, halt: 5, admission: 3 }, snapshot[0]!),
     await signTimestamp(4, 4, timestamp[0]!, 7.5 * dayMs)
   ]

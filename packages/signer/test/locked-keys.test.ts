@@ -89,8 +89,8 @@ describe('an encrypted key', () => {
   })
 
   it('asks for its own passphrase if other keys in the folder have another one', async () => {
-    await addKeys(directory, [{ role: 'root', ...{ pair: createKeyPair() } }], sealed)
-    await addKeys(directory, [{ role: 'root', ...{ pair: createKeyPair() } }], {
+    await addKeys(directory, [{ role: 'root', pair: createKeyPair() }], sealed)
+    await addKeys(directory, [{ role: 'root', pair: createKeyPair() }], {
       passphrase: 'another one of mine',
       logN: 10
     })
@@ -127,7 +127,7 @@ describe('an encrypted key', () => {
     const pair = createKeyPair()
     const secret = pair.exportPrivate().split('\n')[1]!
     const inside = Buffer.from(secret, 'base64').subarray(-32)
-    const [file] = await addKeys(directory, [{ role: 'root', ...{ pair } }], sealed)
+    const [file] = await addKeys(directory, [{ role: 'root', pair }], sealed)
     const store = await loadKeystore(directory, { passphrase: answers(passphrase).source })
     await store.keysFor('root')[0]!.sign(bytes)
     const failed: unknown = await (
@@ -162,7 +162,7 @@ describe('a keystore', () => {
 
   it('can contain the public key of another person, and does not sign with it', async () => {
     const { key } = createKeyPair()
-    await addKeys(directory, [{ role: 'targets', ...{ key, elsewhere: true } }], 'unencrypted')
+    await addKeys(directory, [{ role: 'targets', key, elsewhere: true }], 'unencrypted')
     const store = await loadKeystore(directory)
     expect(store.keys).toMatchObject([{ role: 'targets', key, protection: 'elsewhere' }])
     expect(store.keysFor('targets')).toEqual([])

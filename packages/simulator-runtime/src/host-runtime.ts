@@ -306,7 +306,10 @@ export class HostRuntime {
       throw new InstarError('Stopped', 'The host does not serve calls now, so it cannot copy its state.')
     const stopping = new AbortController()
     const copying = copyState({
-      ...{ ...this.#serving, calls: this.#building.calls, from, to },
+      ...this.#serving,
+      calls: this.#building.calls,
+      from,
+      to,
       onProgress: options.onProgress,
       sample: options.sample,
       signal: AbortSignal.any([stopping.signal, options.signal])

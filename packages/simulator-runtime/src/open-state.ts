@@ -66,7 +66,11 @@ export async function createOpenState(
     onStale: init.onStale
   })
   const builds = new TwinBuilds({
-    ...{ ...building, store, simulations, directory, random },
+    ...building,
+    store,
+    simulations,
+    directory,
+    random,
     onFailed: failed => {
       onFailed(failed)
       // Delete the incomplete state, because the next attempt may need the disk space.
@@ -78,7 +82,10 @@ export async function createOpenState(
     }
   })
   const leftOvers = new LeftOvers({
-    ...{ store, directory, log, calls },
+    store,
+    directory,
+    log,
+    calls,
     meta: () => simulations.meta,
     // The peer sets the states of a program aside, because they have files too.
     setsAside: plan.object.program === undefined,

@@ -35,7 +35,10 @@ export const announcement = (network: string, peer: string): Announcement => ({
   epoch: 3,
   seq: 7,
   run: {
-    ...{ id: '0123456789abcdef', startedMs: 1_800_000_000_000, chosen: 1, refusesCommands: false },
+    id: '0123456789abcdef',
+    startedMs: 1_800_000_000_000,
+    chosen: 1,
+    refusesCommands: false,
     other: 'fedcba9876543210'
   },
   running: { version: 1, chainId: '0123456789abcdef' },
@@ -43,7 +46,10 @@ export const announcement = (network: string, peer: string): Announcement => ({
   served: [1, 2],
   versions: [
     {
-      ...{ version: 2, chainId: '0123456789abcdef', phase: 'waiting', reason: 'waits' },
+      version: 2,
+      chainId: '0123456789abcdef',
+      phase: 'waiting',
+      reason: 'waits',
       wait: { kind: 'peers', untilMs: 1_800_000_000_000, for: [peer] }
     }
   ],

@@ -99,7 +99,10 @@ async function measureRequests(context: SuiteContext, subjects: Subject[], load:
   const { quick, runs: rounds = quick ? 1 : 5, report } = context
   const caseOf = (name: string): string => `${load.verb} ${load.path}, ${load.inFlight} in flight: ${name}`
   const samples = await measureCases(context, {
-    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    subjects,
+    caseOf,
+    rounds,
+    warmUps: 1,
     async measure(subject, isWarmUp) {
       for (let sent = 0; isWarmUp && !quick && sent < warmUpRequests;) {
         context.signal.throwIfAborted()
@@ -122,7 +125,10 @@ async function measureDownloads(context: SuiteContext, subjects: Subject[], isCh
   const bytes = quick ? 2e8 : 1e9
   const caseOf = (name: string): string => `${isChunked ? 'chunked ' : ''}download of ${bytes / 1e9} GB: ${name}`
   const samples = await measureCases(context, {
-    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    subjects,
+    caseOf,
+    rounds,
+    warmUps: 1,
     async measure({ url, cpuMs }) {
       const beforeMs = cpuMs()
       const speed = await download(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)

@@ -27,7 +27,9 @@ export async function measureProgramPauses(context: SuiteContext, rounds: number
   ] as const) {
     const caseOf = (name: string): string => `program, ${place}: ${name}`
     const samples = await measureCases(context, {
-      ...{ subjects, rounds, caseOf },
+      subjects,
+      rounds,
+      caseOf,
       async measure({ build }) {
         const data = await mkdtemp(join(tmpdir(), 'instar-bench-'))
         try {

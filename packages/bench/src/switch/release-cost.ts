@@ -10,8 +10,13 @@ import type { SuiteContext } from '../suite.js'
 import { fillDatabase, fillFiles, longestGap } from './program-pause.js'
 
 const units = {
-  ...{ 'cp -a': 'ms', 'first release': 'ms', 'later release': 'ms', 'rollback pause': 'ms' },
-  ...{ 'disk kept': 'MB', 'disk needed': 'MB', 'disk set aside': 'MB' }
+  'cp -a': 'ms',
+  'first release': 'ms',
+  'later release': 'ms',
+  'rollback pause': 'ms',
+  'disk kept': 'MB',
+  'disk needed': 'MB',
+  'disk set aside': 'MB'
 }
 
 /** Measures the time and the disk that data adds to a release, with its rehearsal. It needs 12 GB, so it runs only with `--only`. */
@@ -55,12 +60,13 @@ async function release(build: Build, fill: (data: string) => unknown) {
     // `du` counts a shared file only for the first folder.
     const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })
     return {
-      ...{ 'cp -a': copied.ms, firstMs: first.ms, laterMs: later.ms, 'rollback pause': pause },
-      ...{
-        'disk kept': later.keptMB,
-        'disk needed': later.peakMB,
-        'disk set aside': Number(/\n(\d+)/.exec(String(used))?.[1])
-      }
+      'cp -a': copied.ms,
+      firstMs: first.ms,
+      laterMs: later.ms,
+      'rollback pause': pause,
+      'disk kept': later.keptMB,
+      'disk needed': later.peakMB,
+      'disk set aside': Number(/\n(\d+)/.exec(String(used))?.[1])
     }
   } finally {
     await network.stop()

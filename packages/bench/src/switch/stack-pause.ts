@@ -16,7 +16,8 @@ const makeImage = `tar -chf layer.tar "$0" $(ldd "$0" | grep -o '/[^ ]*')
   echo '[{"Config":"config.json","Layers":["layer.tar"]}]' > manifest.json; tar -cf node.tar layer.tar *.json`
 const script = (code: string): string[] => [process.execPath, '-e', code]
 const server = (port: number) => ({
-  ...{ image: './node.tar', volumes: [`./${port}:/data`] },
+  image: './node.tar',
+  volumes: [`./${port}:/data`],
   command: script(
     `http.createServer((_, out) => out.end('null')).listen(${port}); process.on('SIGTERM', () => process.exit())`
   )

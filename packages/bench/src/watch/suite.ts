@@ -66,7 +66,10 @@ async function measureEvents(context: CaseContext): Promise<void> {
     subjects.push({ ...server, subscribers: await subscribe(context, urls) })
   }
   const samples = await measureCases(context, {
-    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    subjects,
+    caseOf,
+    rounds,
+    warmUps: 1,
     async measure({ pid, url, subscribers }) {
       const [beforeMs, startMs] = [totalCpuTimeMs(pid), performance.now()]
       // Each write waits for the events of the previous one. Otherwise the peer would skip results, and do less work.
@@ -86,7 +89,10 @@ async function measureCommands(context: CaseContext): Promise<void> {
   const { quick, runs: rounds = quick ? 3 : 9, caseOf, report } = context
   const subjects = await startPair(context)
   const samples = await measureCases(context, {
-    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    subjects,
+    caseOf,
+    rounds,
+    warmUps: 1,
     async measure({ pid, writeUnwatched }, isWarmUp) {
       const echo = (bytes: Uint8Array) => writeUnwatched().then(() => bytes)
       // A whole second includes the peer's periodic work for its subscriptions.

@@ -49,8 +49,13 @@ export function inputsOf(situation: Situation): ScheduleInputs {
     throw new InstarError('BadInput', `"${now}" is not a time: write for example 2030-01-01T12:00:00Z.`)
   const common = { class: situation.self?.class ?? 'Service', groups: [], labels: {}, place: 0.5 }
   const self: SelfFacts = {
-    ...{ ...common, peer: 'z'.repeat(32), running: version - 1, phase: 'waiting' },
-    ...{ callsPerSecond: 0, stateBytes: 0, readyMs: nowMs },
+    ...common,
+    peer: 'z'.repeat(32),
+    running: version - 1,
+    phase: 'waiting',
+    callsPerSecond: 0,
+    stateBytes: 0,
+    readyMs: nowMs,
     ...situation.self
   }
   const members: PeerFacts[] = []

@@ -100,7 +100,10 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
   io.line(`Unpacking and checking ${name}.`)
   const restore = (opened: FileHandle) =>
     restoreBackup({
-      ...{ file, opened, dataDirectory, now: io.now },
+      file,
+      opened,
+      dataDirectory,
+      now: io.now,
       queuedCalls: options.queuedCalls,
       async confirm({ made, peer, dataFolder, staying, returning, rebound, uncoveredDatabases }) {
         if (staying.length > 0) io.line(`These settings differ, and stay as they are now: ${staying.join(', ')}.`)

@@ -27,9 +27,33 @@ type Words = readonly [string, ...string[]]
 
 /** The options that only a release of the service has. */
 const serviceFlags = [
-  ...['before-last', 'needs', 'health', 'drops', 'probation', 'durability', 'back', 'irreversible', 'public'],
-  ...['channel', 'supersedes', 'from', 'reads', 'retire-after', 'retire-by', 'overlap', 'migrations', 'on-upgrade'],
-  ...['had', 'ready', 'settled', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
+  'before-last',
+  'needs',
+  'health',
+  'drops',
+  'probation',
+  'durability',
+  'back',
+  'irreversible',
+  'public',
+  'channel',
+  'supersedes',
+  'from',
+  'reads',
+  'retire-after',
+  'retire-by',
+  'overlap',
+  'migrations',
+  'on-upgrade',
+  'had',
+  'ready',
+  'settled',
+  'config',
+  'volume',
+  'endpoint',
+  'after-restore',
+  'start-timeout',
+  'stop-timeout'
 ].map(name => `--${name}`)
 
 export function addRelease(program: Command): void {

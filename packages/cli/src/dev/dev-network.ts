@@ -330,7 +330,10 @@ class Publisher {
     const [status, keystore] = await Promise.all([client.status(), loadKeystore(join(this.#directory, 'keys'), {})])
     const from = upgradePathOf(log, stableChannel).findLast(each => each <= after) ?? 1
     const draft = await draftUpgrade({
-      ...{ ...terms, title, log, status },
+      ...terms,
+      title,
+      log,
+      status,
       // No peer runs a superseded version, so the modules need no other source version.
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published: { at: async name => findClass(classes, name) },

@@ -149,7 +149,10 @@ export class DevSession {
     this.#screen.progress('Starting the peers…')
     await this.#stopNetwork()
     const network: DevNetwork = new DevNetwork(code.classes, {
-      ...{ ...this.#options, directory: this.#directory, io: this.#io, signal },
+      ...this.#options,
+      directory: this.#directory,
+      io: this.#io,
+      signal,
       onOutput: (peer, output) => this.#screen.output(network, peer, output)
     })
     this.#network = network

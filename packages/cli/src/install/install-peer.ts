@@ -83,8 +83,11 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   if (options.dryRun === true) {
     const [texts, lines] = [steps.map(each => each.text), await unit()]
     io.result({ dryRun: true, data, steps: texts, unit: lines }, () => [
-      ...['The command would:', ...texts.map(each => `  ${each}`)],
-      ...['', `${unitFile}:`, ...lines]
+      'The command would:',
+      ...texts.map(each => `  ${each}`),
+      '',
+      `${unitFile}:`,
+      ...lines
     ])
     return
   }

@@ -16,7 +16,11 @@ function follow(moments: readonly Moment[], isTerminal = false) {
   const progress = new RollOutProgress([{ probationMs: 60_000, stableMs: 60_000 }], output, page)
   for (const [seconds, first, others, detail = 'some internal step'] of moments) {
     const peers = [first, others, others].map((phase, i) => ({
-      ...{ ...someRollOut.peers[0]!, peer: 'abc'[i]!, wave: Math.min(i, 1), state: stateOf(phase), detail },
+      ...someRollOut.peers[0]!,
+      peer: 'abc'[i]!,
+      wave: Math.min(i, 1),
+      state: stateOf(phase),
+      detail,
       versions: [{ version: 2, phase }]
     }))
     progress.show({ ...someRollOut, peers, expectedEnd: new Date(240_000).toISOString() }, peers, seconds * 1000)

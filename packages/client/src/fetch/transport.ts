@@ -44,7 +44,11 @@ export class Transport {
     const { version, token, fetch = globalThis.fetch } = this.#options
     const known = version === undefined ? this.#contractId && `; id=${this.#contractId}` : `; version=${version}`
     const response = await fetch(this.#url + path, {
-      ...{ method: verb, body, signal, credentials: 'include', redirect: 'manual' },
+      method: verb,
+      body,
+      signal,
+      credentials: 'include',
+      redirect: 'manual',
       headers: {
         ...headers,
         'content-type': 'application/json',

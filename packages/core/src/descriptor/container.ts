@@ -6,8 +6,19 @@ import { absolutePath, processName, valueName } from './fields.js'
 
 /** Docker gives these capabilities to each container. It also gives NET_RAW, with which a service could forge the packets of its neighbours. */
 export const defaultCapabilities: readonly string[] = [
-  ...['AUDIT_WRITE', 'CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'MKNOD', 'NET_BIND_SERVICE'],
-  ...['SETFCAP', 'SETGID', 'SETPCAP', 'SETUID', 'SYS_CHROOT']
+  'AUDIT_WRITE',
+  'CHOWN',
+  'DAC_OVERRIDE',
+  'FOWNER',
+  'FSETID',
+  'KILL',
+  'MKNOD',
+  'NET_BIND_SERVICE',
+  'SETFCAP',
+  'SETGID',
+  'SETPCAP',
+  'SETUID',
+  'SYS_CHROOT'
 ]
 
 const capability = '[A-Z_]{3,30}'

@@ -31,9 +31,12 @@ interface Feed {
 
 /** Compression and nginx's buffer would both hold events back. */
 const streamHeaders = [
-  ...['content-type', 'text/event-stream'],
-  ...['cache-control', 'no-store, no-transform'],
-  ...['x-accel-buffering', 'no']
+  'content-type',
+  'text/event-stream',
+  'cache-control',
+  'no-store, no-transform',
+  'x-accel-buffering',
+  'no'
 ]
 const plainEvents = new WeakMap<WatchResult, Buffer>()
 const taggedEvents = new WeakMap<WatchResult, Buffer>()

@@ -117,7 +117,11 @@ export class EventStreams {
     const headers = exchange.headersWithout(droppedFromQueries)
     const authorize = () => token && access.tokenWithKey(token.key)
     return queries.map(({ method, args, lastEventId }) => ({
-      ...{ caller, account, headers, authorize, lastEventId },
+      caller,
+      account,
+      headers,
+      authorize,
+      lastEventId,
       header: callHeader(at, method, limits.callMs),
       // The copy releases the encoder's large buffer.
       args: new Uint8Array(encodeArguments(method, args))

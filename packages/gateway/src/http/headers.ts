@@ -5,8 +5,20 @@ export const ownCheckMark = randomUUID()
 
 /** Headers that are never forwarded: those that describe one connection (RFC 9110, 7.6.1), and those that only the peer may set. */
 export const ownHeaders: ReadonlySet<string> = new Set([
-  ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
-  ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller', 'instar-check'],
+  'connection',
+  'keep-alive',
+  'proxy-connection',
+  'proxy-authorization',
+  'te',
+  'trailer',
+  'transfer-encoding',
+  'upgrade',
+  'http2-settings',
+  'expect',
+  'instar-token',
+  'instar-version',
+  'instar-caller',
+  'instar-check',
   // CGI, WSGI and PHP treat other punctuation like `-`, so a caller could use these spellings to forge `instar-caller`.
   ...Array.from("!#$%&'*+.^_`|~", mark => `instar${mark}caller`)
 ])
@@ -17,8 +29,20 @@ export const ownHeaders: ReadonlySet<string> = new Set([
  */
 export const bodyHeaders: ReadonlySet<string> = new Set([
   ...ownHeaders,
-  ...['content-length', 'content-type', 'content-encoding', 'content-md5', 'content-digest', 'repr-digest', 'digest'],
-  ...['accept', 'accept-encoding', 'range', 'if-range', 'accept-ranges', 'content-range', 'idempotency-key']
+  'content-length',
+  'content-type',
+  'content-encoding',
+  'content-md5',
+  'content-digest',
+  'repr-digest',
+  'digest',
+  'accept',
+  'accept-encoding',
+  'range',
+  'if-range',
+  'accept-ranges',
+  'content-range',
+  'idempotency-key'
 ])
 
 /** Returns the headers that are not in `dropped`. Both `headers` and the result alternate names and values. */

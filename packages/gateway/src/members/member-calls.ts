@@ -67,7 +67,10 @@ export class MemberCalls implements MemberSource {
     this.#incoming = new IncomingConnections({ ...init, self: overlay.peerId })
     this.#outgoing = new OutgoingConnections({ dial: peer => this.#dial(peer), protocolOf })
     this.#addresses = new MemberAddresses({
-      ...{ path: paths.memberAddresses, network, self: overlay.peerId, log },
+      path: paths.memberAddresses,
+      network,
+      self: overlay.peerId,
+      log,
       onConnection: (to, socket) => this.#connect(to, socket)
     })
   }

@@ -26,8 +26,17 @@ const logoutUrl = /(log|sign)[_-]?o(ut|ff)(?![a-z])/i
 /** A replay needs whole, plain answers, and has its own time limits. */
 const notKept = new Set([
   ...ownHeaders,
-  ...['accept-encoding', 'range', 'if-range', 'if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since'],
-  ...['content-length', 'grpc-timeout', 'grpc-encoding', 'grpc-accept-encoding']
+  'accept-encoding',
+  'range',
+  'if-range',
+  'if-match',
+  'if-none-match',
+  'if-modified-since',
+  'if-unmodified-since',
+  'content-length',
+  'grpc-timeout',
+  'grpc-encoding',
+  'grpc-accept-encoding'
 ])
 
 /** Keeps the newest successful reads of up to 200 routes, from two callers each. */

@@ -66,7 +66,10 @@ export class ChannelSubscriptions {
     const { className, version, chainId, remainingMs } = header
     const subscription = this.#subscribe(
       {
-        ...{ caller: who.caller, account: toAccount(who), args, lastEventId },
+        caller: who.caller,
+        account: toAccount(who),
+        args,
+        lastEventId,
         header: { className, version, chainId, method, remainingMs },
         authorize: () => this.#authorize(who)
       },

@@ -50,7 +50,8 @@ async function start(settings: Partial<HttpSettings> = {}) {
     store('aa', { '/gone.html': 'gone', '/a.js': 'old', '/a-1234.js': 'hashed' })
   ]
   const listener = await startListener({
-    ...{ settings, serving },
+    settings,
+    serving,
     assets: { at: () => sets[0], withId: id => sets.find(each => each.id === id), recent: () => sets },
     program: (_, response) => response.setHeader('set-cookie', ['a=1', 'b=2']).end('service')
   })

@@ -101,7 +101,9 @@ test('closes connections that stop sending or reading, and keeps one that waits 
 
 test('neither a busy caller nor idle connections lock out another caller', async () => {
   const { ask, begin, raw, tokens } = await startListener({
-    ...{ requestsMax: 2, unknownConnectionsMax: 1, memoryBytesMax: 100 },
+    requestsMax: 2,
+    unknownConnectionsMax: 1,
+    memoryBytesMax: 100,
     program: ({ url }, response) => (url === '/stream' ? response.flushHeaders() : response.end())
   })
   const other = { 'instar-token': (await tokens.create({ name: 'other' })).secret }
@@ -144,7 +146,8 @@ test('silent connections of one address do not displace a slow caller', async ()
 
 test('the open requests of one caller behind a local proxy do not lock out the others', async () => {
   const { ask, begin } = await startListener({
-    ...{ settings: { public: true }, requestsMax: 2 },
+    settings: { public: true },
+    requestsMax: 2,
     program: ({ url }, response) => (url === '/stream' ? response.flushHeaders() : response.end())
   })
   const stream = await begin('GET /stream', { 'x-forwarded-for': '192.0.2.1' })

@@ -16,7 +16,12 @@ function createMachine(network: string = randomUUID(), hasManyHosts = true) {
   onTestFinished(() => rmSync(folder, { recursive: true }))
   return (self: string, openFilesMax = Infinity) => {
     const addresses = new MemberAddresses({
-      ...{ path: join(folder, self), network, self, hasManyHosts, openFilesMax, log: { warn: () => undefined } },
+      path: join(folder, self),
+      network,
+      self,
+      hasManyHosts,
+      openFilesMax,
+      log: { warn: () => undefined },
       onConnection: ({ peer, endpoint }, socket) => socket.resume().end(`${self} to ${peer} ${endpoint}`)
     })
     onTestFinished(() => addresses.stop())

@@ -8,7 +8,9 @@ import { encodeLabel } from '../../src/members/label.js'
 import { Simulation } from '../../../core/test/simulation.js'
 
 const program: Program = {
-  ...{ files: { any: '0'.repeat(64) }, run: ['x', '{members.raft}'], config: [] },
+  files: { any: '0'.repeat(64) },
+  run: ['x', '{members.raft}'],
+  config: [],
   endpoints: { port: { kind: 'http', openTo: ['Gateway'] }, raft: { kind: 'tcp' }, admin: { kind: 'http' } }
 }
 const log = logOf([classUpgrade(1, { program }), gateway(1, 1)], [classUpgrade(2, { program })])

@@ -5,7 +5,10 @@ import { expect, it } from 'vitest'
 import { QuerySample } from '../../src/replay/query-sample.js'
 
 const facade: FacadeDescription = {
-  ...{ revision: 1, role: 'object', className: 'Notes', implementation: 'Notes' },
+  revision: 1,
+  role: 'object',
+  className: 'Notes',
+  implementation: 'Notes',
   methods: [
     { name: 'get', kind: 'query' },
     { name: 'list', kind: 'query' },

@@ -28,13 +28,14 @@ class Link {
 
   watch(query: Partial<WatchedCall> = {}): AsyncGenerator<EncodedEvent, undefined> {
     return this.watcher.watch({
-      ...{
-        peers: () => ['peer'],
-        at: () => ({ className: 'set', version: 1 }),
-        method: 'list',
-        args: Buffer.from('x')
-      },
-      ...{ remainingMs: 20_000, lastEventId: undefined, signal: new AbortController().signal, ...query }
+      peers: () => ['peer'],
+      at: () => ({ className: 'set', version: 1 }),
+      method: 'list',
+      args: Buffer.from('x'),
+      remainingMs: 20_000,
+      lastEventId: undefined,
+      signal: new AbortController().signal,
+      ...query
     })
   }
 

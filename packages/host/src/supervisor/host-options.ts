@@ -68,7 +68,12 @@ export interface HostManagerInit extends SharedHostInit {
 export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: () => HostPlan): HostProcessInit {
   const { network, peer, stateDirectory, modulePath, sandbox, openMs, watch, record, log, now } = init
   return {
-    ...{ plan, network, peer, stateDirectory, modulePath, now },
+    plan,
+    network,
+    peer,
+    stateDirectory,
+    modulePath,
+    now,
     reach: reachOfHost(stateDirectory, init.folders?.(plan)),
     members: init.members,
     inspectPort: init.dev?.inspectPort,
@@ -89,7 +94,16 @@ function toOutgoingCall(header: CallHeader, body: Uint8Array, signal: AbortSigna
   // The host process sends the id of the called contract in the field `chainId`.
   const { session, seq, doneBelow, isRepeat = false, chainId: contractId, traceparent } = header
   return {
-    ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
+    peer,
+    kind,
+    className,
+    version,
+    method,
+    remainingMs,
+    hops,
+    trail,
+    signal,
+    args: body,
     ...defined({
       contractId,
       traceparent,

@@ -144,7 +144,12 @@ export class BundleExchange {
   #begin(bundle: string) {
     const { store, isAdmitted, refusals, onLiar, onProgress } = this.#init
     const download = new Download({
-      ...{ bundle, store, isAdmitted, limits: this.#limits, record: this.#record, rate: this.#rate },
+      bundle,
+      store,
+      isAdmitted,
+      limits: this.#limits,
+      record: this.#record,
+      rate: this.#rate,
       inTurn: this.#inTurn,
       connect: (peer, onBytes) => this.#connect(peer, onBytes),
       onProgress: () => onProgress?.(),

@@ -158,8 +158,15 @@ export class RollCall {
     const present = [shortNameOf(self), ...[...neighbours()].map(shortNameOf).filter(name => missing.delete(name))]
     const restMs = tickMs * Math.max(rollCallTicks.answers, restTicksPerMember * peers.length)
     this.#round = {
-      ...{ peers, missing, present, restMs, excused: new Set(), asked: new Set() },
-      ...{ sinceMs: monoMs(), ticksLeft: rollCallTicks.answers, isAnswered: false }
+      peers,
+      missing,
+      present,
+      restMs,
+      excused: new Set(),
+      asked: new Set(),
+      sinceMs: monoMs(),
+      ticksLeft: rollCallTicks.answers,
+      isAnswered: false
     }
     // A false age ends the rest early. This limit keeps the average rate, but lets a peer that joined late take part in the next roll call.
     this.#notBeforeMs = Math.max(this.#notBeforeMs + restMs, monoMs() + this.#patienceMs / 2)

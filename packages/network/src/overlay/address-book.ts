@@ -133,7 +133,12 @@ export class AddressBook {
     if (entry !== undefined)
       this.#entries.set(peer, {
         ...entry,
-        ...{ met: true, failures: 0, errors: [], notBeforeMs: 0, lastSeenMs: this.#now(), leftMs: undefined }
+        met: true,
+        failures: 0,
+        errors: [],
+        notBeforeMs: 0,
+        lastSeenMs: this.#now(),
+        leftMs: undefined
       })
   }
 

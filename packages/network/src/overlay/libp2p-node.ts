@@ -169,7 +169,11 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     gossipFactor: 1,
     // A peer gets each message from most of its mesh. The offers fill any gap, so the mesh can be smaller than the default of 4 to 12.
     // Keep `Dhi` above twice `Dlo`. Otherwise the meshes fill up as peers join, and have no room for the next one.
-    ...{ D: 3, Dlo: 2, Dhi: 5, Dscore: 2, Dout: 1 },
+    D: 3,
+    Dlo: 2,
+    Dhi: 5,
+    Dscore: 2,
+    Dout: 1,
     mcacheGossip: heartbeatsPerOfferMax,
     mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,

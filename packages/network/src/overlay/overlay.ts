@@ -125,14 +125,20 @@ export class Overlay {
     })
     this.#connector = new Connector(node)
     this.#reachability = new Reachability({
-      ...{ ...init, node, refusals, now },
+      ...init,
+      node,
+      refusals,
+      now,
       isAdmitted: peer => this.#isAdmitted(peer),
       candidates: () => this.#relayCandidates(),
       onAddresses: () => this.#events.emit('moved', this.peerId)
     })
     this.dialler = this.#createDialler()
     this.#detours = new Detours({
-      ...{ node, connector: this.#connector, book: this.#book, log: init.log },
+      node,
+      connector: this.#connector,
+      book: this.#book,
+      log: init.log,
       neighbours: neighbourIds,
       onRepair: peer => this.#events.emit('neighbour', peer)
     })
@@ -377,7 +383,10 @@ export class Overlay {
   #createDialler(): PeerDialler {
     const { reservations } = this.#reachability
     return new PeerDialler({
-      ...{ self: this.peerId, connector: this.#connector, book: this.#book, reservations },
+      self: this.peerId,
+      connector: this.#connector,
+      book: this.#book,
+      reservations,
       isAdmitted: peer => this.#isAdmitted(peer),
       connections: () => this.#node.getConnections(),
       holdsReservation: peer => this.#reachability.holdsReservation(peer),

@@ -65,7 +65,11 @@ export async function openDataDirectory(
     await markRelease(root)
     const bootEpoch = await nextBootEpoch(store)
     return {
-      ...{ paths, identity, bootEpoch, store, audit },
+      paths,
+      identity,
+      bootEpoch,
+      store,
+      audit,
       keepEpoch: epoch => writeBootEpoch(store, epoch),
       close: () => close(paths, store, audit)
     }

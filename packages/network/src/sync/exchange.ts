@@ -218,12 +218,13 @@ function helloOf(init: ExchangeInit, peer: string, roster: Pick<Hello, 'digest' 
   if (!overlay.privacy.mayKnow(peer))
     return {
       ...forAll,
-      ...{
-        version: 0,
-        chainId: network,
-        heads: headsForStrangers(trust.heads(), credentials?.isLapsed(peer) === true)
-      },
-      ...{ peers: [], digest: [], known: [], announcements: [] },
+      version: 0,
+      chainId: network,
+      heads: headsForStrangers(trust.heads(), credentials?.isLapsed(peer) === true),
+      peers: [],
+      digest: [],
+      known: [],
+      announcements: [],
       ...(overlay.privacy.isPrivate() && { isWithheld: true })
     }
   const { version, chainId } = trust.newest()

@@ -123,7 +123,9 @@ async function fetchFrom({ exchange }: { exchange: BundleExchange }, id: string,
 
 function programOf(contents: Record<string, Uint8Array>): [Uint8Array, Map<string, Uint8Array>] {
   const listed = Object.entries(contents).map(([path, bytes]) => ({
-    ...{ path, bytes: bytes.length, sha256: digest(bytes) },
+    path,
+    bytes: bytes.length,
+    sha256: digest(bytes),
     chunks: Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, i) =>
       digest(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes))
     )

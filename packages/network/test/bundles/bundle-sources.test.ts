@@ -8,8 +8,16 @@ import { certificate } from '../../../core/test/claims.js'
 const now = { wallMs: Date.now(), monoMs: 0 }
 const createState = () =>
   createPeerState({
-    ...{ peer: 'self', className: undefined, groups: [], labels: {}, instar: '0.0.0', alone: false },
-    ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false }
+    peer: 'self',
+    className: undefined,
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: false,
+    namedPeers: new Set(),
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    archive: false
   })
 
 test('new code is downloaded only after a sync with an admitted neighbour', () => {

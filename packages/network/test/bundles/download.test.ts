@@ -32,7 +32,11 @@ async function createDownload() {
   const providers = new Map<string, Provider>()
   const add = (peer: string, changes: Partial<Provider> = {}): Provider => {
     const provider = {
-      ...{ peer, isOpen: true, heardMs: 0, reached: async () => true, manifest: async () => program[0] },
+      peer,
+      isOpen: true,
+      heardMs: 0,
+      reached: async () => true,
+      manifest: async () => program[0],
       offer: async (_bundle, wanted) => ({ chunks: [...wanted], bytes: 1 }),
       piece: (_bundle, chunks) => packPiece(held, chunks),
       delta: (_bundle, { chunks }) => packPiece(held, chunks),
@@ -43,10 +47,16 @@ async function createDownload() {
     return provider
   }
   const download = new Download({
-    ...{ bundle, store, rate: undefined, inTurn: pLimit(1), record: new ProviderRecord(Date.now, Math.random) },
+    bundle,
+    store,
+    rate: undefined,
+    inTurn: pLimit(1),
+    record: new ProviderRecord(Date.now, Math.random),
     limits: { providersMax: 6, stallMs: Infinity, slowMs: Infinity, backoffMs: [10, 50] },
     connect: peer => providers.get(peer)!,
-    ...{ isAdmitted: peer => peer !== 'stranger', onLiar: () => undefined, onProgress: () => undefined }
+    isAdmitted: peer => peer !== 'stranger',
+    onLiar: () => undefined,
+    onProgress: () => undefined
   })
   download.callers.add({ providers: () => [...providers.keys()], signal: new AbortController().signal })
   onTestFinished(() => download.stop())

@@ -9,7 +9,10 @@ import { BundleStore } from '../../src/bundles/bundle-store.js'
 function programOf(texts: Readonly<Record<string, string>>): [Uint8Array, Map<string, Uint8Array>] {
   const entries = Object.entries(texts)
   const files = entries.map(([path, text]) => ({
-    ...{ path, bytes: text.length, sha256: sha256Hex(text), chunks: text === '' ? [] : [sha256Hex(text)] },
+    path,
+    bytes: text.length,
+    sha256: sha256Hex(text),
+    chunks: text === '' ? [] : [sha256Hex(text)],
     ...(path === 'serve' ? { executable: true as const } : {})
   }))
   const manifest = encodeManifest({ format: 2, files, links: [{ path: '.bin/serve', target: 'serve' }] })

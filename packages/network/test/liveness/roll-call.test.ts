@@ -23,7 +23,10 @@ function createNetwork(size: number, links: readonly Link[]) {
     }
     const sent: Array<RollCallMessage & { to: string }> = []
     const rollCall = new RollCall({
-      ...{ self, tickMs: 1000, monoMs: () => nowMs, known: () => ids.filter(id => id !== self) },
+      self,
+      tickMs: 1000,
+      monoMs: () => nowMs,
+      known: () => ids.filter(id => id !== self),
       neighbours: () => peer.neighbours,
       isMember: id => id !== 'stranger',
       isLive: id => !peer.silent.includes(Number(id)),
@@ -178,8 +181,15 @@ test('without a suspicion, only the routine roll call sends anything', () => {
   let nowMs = 0
   const asked: string[] = []
   const rollCall = new RollCall({
-    ...{ self: 'a', tickMs: 1000, monoMs: () => nowMs, known: () => ['b'], neighbours: () => new Set('b') },
-    ...{ isMember: () => true, isLive: () => true, send: peer => asked.push(peer), onResult: () => undefined }
+    self: 'a',
+    tickMs: 1000,
+    monoMs: () => nowMs,
+    known: () => ['b'],
+    neighbours: () => new Set('b'),
+    isMember: () => true,
+    isLive: () => true,
+    send: peer => asked.push(peer),
+    onResult: () => undefined
   })
   for (; nowMs < routineRollCallMs; nowMs += 1000) rollCall.tick()
   expect(asked).toEqual([])

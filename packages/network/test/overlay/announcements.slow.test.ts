@@ -67,8 +67,15 @@ test('among forty peers, an upgrade takes three announcements, and a phase or a 
   const identity = await generateKeyPair('Ed25519')
   const sent: unknown[] = []
   const publisher = new AnnouncementPublisher({
-    ...{ network, identity, peer: statementOf(identity).peer, bootEpoch: 1, rates: defaultRates },
-    ...{ log: pino({ level: 'silent' }), now: () => nowMs, livePeers: () => 39, keepEpoch: () => Promise.resolve() },
+    network,
+    identity,
+    peer: statementOf(identity).peer,
+    bootEpoch: 1,
+    rates: defaultRates,
+    log: pino({ level: 'silent' }),
+    now: () => nowMs,
+    livePeers: () => 39,
+    keepEpoch: () => Promise.resolve(),
     place: () => 0,
     run: { describe: () => undefined } as unknown as RunRecord,
     publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))

@@ -72,7 +72,12 @@ test('a machine with unfinished handshakes does not delay other machines', () =>
 
 test('a full relay keeps the connection of a member that has a place there', () => {
   const open = ['reserved', 'other'].map((id, openedAtMs) => ({
-    ...{ id, peer: id, machine: id, openedAtMs, inbound: true, neighbour: true },
+    id,
+    peer: id,
+    machine: id,
+    openedAtMs,
+    inbound: true,
+    neighbour: true,
     holdsReservation: id === 'reserved'
   }))
   const closed = excessConnections(open, { openMax: 1, perPeerMax: 4, protectedMax: 0 })

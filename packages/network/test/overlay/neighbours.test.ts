@@ -79,7 +79,11 @@ it('dials one admitted peer if all its many neighbours are strangers', async () 
   const book = new AddressBook('self', () => 0, Math.random)
   for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
   const neighbours = new Neighbours({
-    ...{ book, bootstrap: [], log: pino({ enabled: false }), now: () => 0, random: Math.random },
+    book,
+    bootstrap: [],
+    log: pino({ enabled: false }),
+    now: () => 0,
+    random: Math.random,
     isAdmitted: peer => members.includes(peer),
     connected: () => connected,
     neighbours: () => connected,
@@ -116,13 +120,13 @@ it.for([true, false])(
     const neighbours = new Neighbours({
       book: new AddressBook('self', () => nowMs, Math.random),
       bootstrap: keys.map(key => `/ip4/203.0.113.7/tcp/1/p2p/${peerIdFromPrivateKey(key).toString()}`),
-      ...{ log: pino({ enabled: false }), now: () => nowMs, random: Math.random },
-      ...{
-        wantsRelay: () => true,
-        isTurnedAway: () => isRefused,
-        connected: () => connected,
-        neighbours: () => connected
-      },
+      log: pino({ enabled: false }),
+      now: () => nowMs,
+      random: Math.random,
+      wantsRelay: () => true,
+      isTurnedAway: () => isRefused,
+      connected: () => connected,
+      neighbours: () => connected,
       dial: async ({ peer }) => [connected.add(peer), asked.add(peer)],
       hangUp: peer => connected.delete(peer)
     })

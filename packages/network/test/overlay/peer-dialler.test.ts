@@ -10,10 +10,15 @@ test('calls to many members keep the oldest connections, the newest ones and the
     return open.set(peer, { ...fields, abort: () => open.delete(peer) } as never).get(peer)!
   }
   const dialler = new PeerDialler({
-    ...{ self: 'self', book: new AddressBook('self', () => 0, Math.random), outboundMax: 20 },
-    ...{ connector: { best: peer => open.get(peer), connect }, connections: () => [...open.values()] },
-    ...{ reservations: { relayAddresses: () => [] }, holdsReservation: peer => peer === '50' },
-    ...{ isAdmitted: () => true, onUnreachable: () => undefined }
+    self: 'self',
+    book: new AddressBook('self', () => 0, Math.random),
+    outboundMax: 20,
+    connector: { best: peer => open.get(peer), connect },
+    connections: () => [...open.values()],
+    reservations: { relayAddresses: () => [] },
+    holdsReservation: peer => peer === '50',
+    isAdmitted: () => true,
+    onUnreachable: () => undefined
   })
   for (let peer = 0; peer < 100; peer++) await dialler.connect(String(peer))
   expect([...open.keys()].map(Number)).toEqual([...Array(16).keys(), 50, 97, 98, 99])

@@ -19,7 +19,12 @@ const loopback = ['/ip4/127.0.0.1/tcp/0']
 /** Starts an overlay that does not listen, like a peer behind a router. It counts the bytes and messages that it receives. */
 async function start(init: Partial<OverlayInit>) {
   const overlay = await Overlay.open({
-    ...{ network, listen: [], bootstrap: [], peerProtocol: '/sink', log: pino({ enabled: false }), ...init },
+    network,
+    listen: [],
+    bootstrap: [],
+    peerProtocol: '/sink',
+    log: pino({ enabled: false }),
+    ...init,
     identity: await generateKeyPair('Ed25519')
   })
   const received = { bytes: 0, messages: 0 }

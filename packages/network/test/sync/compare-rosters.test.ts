@@ -47,14 +47,23 @@ test('the sample has the live peers of a class before its silent ones', () => {
 function createRoster(seq: number, failedCount: number, isJoining = false): Announcements {
   const heard = Array.from({ length: 10_000 }, (_, index) => ({
     statement: {
-      ...{ peer: `${index}`.padStart(52, 'x'), epoch: 1, seq: index < failedCount ? 9 : seq },
+      peer: `${index}`.padStart(52, 'x'),
+      epoch: 1,
+      seq: index < failedCount ? 9 : seq,
       versions: [{ version: 2, phase: index < failedCount ? 'failed' : 'waiting' }]
     },
-    ...{ envelope: { length: 1600, index }, admission: certified('Toy'), silentMs: 0, receivedAtMs: index }
+    envelope: { length: 1600, index },
+    admission: certified('Toy'),
+    silentMs: 0,
+    receivedAtMs: index
   }))
   return {
-    ...{ heard: () => (isJoining ? [] : heard), passedOn: () => heard, own: () => undefined, namedPeers: new Set() },
-    ...{ isPassedOn: () => true, isJoining: () => isJoining }
+    heard: () => (isJoining ? [] : heard),
+    passedOn: () => heard,
+    own: () => undefined,
+    namedPeers: new Set(),
+    isPassedOn: () => true,
+    isJoining: () => isJoining
   } as unknown as Announcements
 }
 

@@ -49,8 +49,14 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   const failed: { output?: ProgramOutput } = {}
   const environment = createLiveEnvironment(
     {
-      ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
-      ...{ databaseWatch, members, containers },
+      launcher,
+      folderOf,
+      stateDirectory: paths.state,
+      databases: paths.databases,
+      volumes,
+      databaseWatch,
+      members,
+      containers,
       declaredNames: () => declaredNamesOf(foundation.engine.state),
       parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
       history: new ProcessHistory(paths.processes),
@@ -61,7 +67,11 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
   const runner = new ProgramRunner(environment, watchdog)
   const sample = config.replay ? new ReadSample(monoMs) : undefined
   const programs = new ProgramDriver({
-    ...{ ...shared, runner, log, network: config.network, config: () => serviceConfig.values },
+    ...shared,
+    runner,
+    log,
+    network: config.network,
+    config: () => serviceConfig.values,
     sample: sample && (() => sample.reads()),
     onFirstStart: (version, outcome) => input({ fact: 'firstStartEnded', version, outcome }),
     onExit: exit => {

@@ -50,7 +50,9 @@ export async function createFoundation(init: PartsInit) {
     network: config.network,
     listen: config.selfUpdate ? await withLastingPort(config.listen, directory.paths) : config.listen,
     announce: config.announce,
-    ...{ relay: config.relay, upnp: config.upnp, mdns: config.mdns },
+    relay: config.relay,
+    upnp: config.upnp,
+    mdns: config.mdns,
     bootstrap: config.bootstrap,
     peerProtocol: syncProtocol,
     isAdmitted(peer) {

@@ -76,7 +76,13 @@ function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit,
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isGrpc = (): boolean => plan()?.object.program?.endpoints?.[endpoint]?.kind === 'grpc'
   return {
-    ...{ rpc, health, sample, access, log, isProgram, isGrpc },
+    rpc,
+    health,
+    sample,
+    access,
+    log,
+    isProgram,
+    isGrpc,
     ...(endpoint !== mainEndpoint && { endpoint }),
     http2: {
       // A peer that has just joined does not know its service yet. Its callers wait, whichever protocol they speak.

@@ -14,7 +14,11 @@ export function createMemberCalls(foundation: Foundation, watch: MemberWatch, he
   let protocols: MemberProtocols | undefined
   const created = new Map<ProxiedKind, Promise<MemberProtocol>>()
   const memberCalls = new MemberCalls({
-    ...{ overlay, health, log, network: config.network, paths: directory.paths },
+    overlay,
+    health,
+    log,
+    network: config.network,
+    paths: directory.paths,
     state: () => engine.state,
     routes: () => engine.routes(),
     members: () => watch.found(),

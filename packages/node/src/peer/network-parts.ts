@@ -56,13 +56,19 @@ export async function createNetworkParts(foundation: Foundation) {
     signer === undefined
       ? undefined
       : new Renewal({
-          ...{ trust, signer, audit, wallMs, monoMs, log },
+          trust,
+          signer,
+          audit,
+          wallMs,
+          monoMs,
+          log,
           isClockWrong: () => clocks.stopsRenewal(countLivePeers),
           onChange: () => events.emit('statusChanged')
         })
   const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
   const run = await RunRecord.open({
-    ...{ store, log },
+    store,
+    log,
     // Only admitted neighbours may correct the start time, because upgrades do not wait for a peer that started later.
     startedMs: () => wallMs() - monoMs() - (clocks.difference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
@@ -105,7 +111,10 @@ export async function createNetworkParts(foundation: Foundation) {
   })
 
   const credentials = new Credentials({
-    ...{ self: overlay.peerId, admission, announcements, wallMs },
+    self: overlay.peerId,
+    admission,
+    announcements,
+    wallMs,
     trusted: () => trust.state(),
     pass: foundation.options.visitor?.pass
   })
@@ -133,7 +142,11 @@ export async function createNetworkParts(foundation: Foundation) {
     log
   })
   const details = new MemberDetails({
-    ...{ engine, sync, credentials, store, log },
+    engine,
+    sync,
+    credentials,
+    store,
+    log,
     onName: () => events.emit('statusChanged')
   })
   events.on('stateChanged', () => details.changed())

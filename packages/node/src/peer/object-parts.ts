@@ -65,7 +65,9 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const stateSize = new StateSize({ directory: paths.state, volumes, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
   const dataWatch: DataWatch = new DataWatch({
-    ...{ stateDirectory: paths.state, log, now: monoMs },
+    stateDirectory: paths.state,
+    log,
+    now: monoMs,
     onProblem: problem => driver.stopService(problem),
     onDiskChange: () => events.emit('statusChanged')
   })
@@ -172,8 +174,22 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   events.on('hostBroken', () => spentHost.broke())
 
   return {
-    ...{ bundles, exchange, stateTables, stateSize, scratch, dataWatch, exceptions },
-    ...{ health, faultRecord, host, hostStats, spentHost, members, memberCalls, connectMembers, ...drivers }
+    bundles,
+    exchange,
+    stateTables,
+    stateSize,
+    scratch,
+    dataWatch,
+    exceptions,
+    health,
+    faultRecord,
+    host,
+    hostStats,
+    spentHost,
+    members,
+    memberCalls,
+    connectMembers,
+    ...drivers
   }
 }
 
@@ -199,7 +215,11 @@ function createExchange(
   init: { readonly store: BundleStore; readonly isAdmitted: (peer: string) => boolean }
 ): BundleExchange {
   return new BundleExchange({
-    ...{ ...init, overlay, refusals, mbits: config.bundleMbits, ...options.visitor },
+    ...init,
+    overlay,
+    refusals,
+    mbits: config.bundleMbits,
+    ...options.visitor,
     mayDownload: (peer, pass) => (pass === undefined ? init.isAdmitted(peer) : isAuthorPass(trust.state(), peer, pass)),
     isPublished: bundle => engine.state.trusted.some(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle)),
     onProgress: () => events.emit('statusChanged'),
@@ -295,18 +315,34 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   const { paths } = directory
 
   const assetReleases = new AssetReleases({
-    ...{ bundles, wallMs, log, directory: paths.bundles },
+    bundles,
+    wallMs,
+    log,
+    directory: paths.bundles,
     state: () => engine.state,
     routes: () => engine.routes()
   })
   events.on('stateChanged', () => assetReleases.recordRunning())
   const cleaner = new Cleaner({
-    ...{ bundles, driver, paths, scratch, wallMs, log },
+    bundles,
+    driver,
+    paths,
+    scratch,
+    wallMs,
+    log,
     neededByPages: () => assetReleases.neededBundles(),
     onStates: states => input({ fact: 'oldStates', states })
   })
   const garbage = new GarbageCollection({
-    ...{ state: () => engine.state, input, cleaner, bundles, driver, paths, scratch, wallMs, monoMs },
+    state: () => engine.state,
+    input,
+    cleaner,
+    bundles,
+    driver,
+    paths,
+    scratch,
+    wallMs,
+    monoMs,
     volumes: hostParts.volumes
   })
   const machineProblem = (): string | undefined => hostParts.dataWatch.problem() ?? installationProblem()
@@ -318,7 +354,16 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   // If a version is halted, also end a rehearsal that an operator has started (P1).
   events.on('stateChanged', () => stateRehearsals.end(version => isStopped(engine.state, version)))
   const performer = new Performer({
-    ...{ cleaner, bundles, exchange, driver, stateRehearsals, announcements, input, log, wallMs, signal },
+    cleaner,
+    bundles,
+    exchange,
+    driver,
+    stateRehearsals,
+    announcements,
+    input,
+    log,
+    wallMs,
+    signal,
     machineProblem,
     withSteps: content => history.withSteps(content),
     compactJournal: () => engine.compact(),

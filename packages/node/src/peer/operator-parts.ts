@@ -26,7 +26,10 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
     config.notify === undefined
       ? undefined
       : new Notifier({
-          ...{ command: config.notify, path: paths.events, network: config.network, log },
+          command: config.notify,
+          path: paths.events,
+          network: config.network,
+          log,
           state: () => parts.engine.state,
           problems: () => reporter.status().problemRecords,
           onChange: () => events.emit('statusChanged')
@@ -64,7 +67,8 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const metricsServer =
     config.metrics &&
     new MetricsServer({
-      ...{ address: config.metrics, log },
+      address: config.metrics,
+      log,
       metrics: () => control.metrics(),
       admitsRemote: secret =>
         !parts.credentials.isPrivate() || !(parts.access.tokenWithSecret(secret) instanceof CallError)
@@ -88,7 +92,11 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
     gate: TcpListenerInit['gate'] = runner.gate
   ): TcpListener =>
     new TcpListener({
-      ...{ settings, endpoint, gate, health, log },
+      settings,
+      endpoint,
+      gate,
+      health,
+      log,
       holdMs: config.queue.ageMaxMs,
       refusal: () => (endpoint === undefined ? whyNoTcp() : undefined) ?? run.refusal()?.message
     })

@@ -35,8 +35,15 @@ export async function textOf(path: string): Promise<string> {
 
 /** These errors say nothing about a release. An earlier one might start only because the cause has gone meanwhile. */
 const operatorErrors: ReadonlySet<unknown> = new Set([
-  ...['PortInUse', 'SocketInUse', 'DataDirectoryInUse', 'DiskFull', 'AccessDenied'],
-  ...['KeyNotFound', 'KeyUnsafe', 'KeyNotAuthorized', 'KeyLocked']
+  'PortInUse',
+  'SocketInUse',
+  'DataDirectoryInUse',
+  'DiskFull',
+  'AccessDenied',
+  'KeyNotFound',
+  'KeyUnsafe',
+  'KeyNotAuthorized',
+  'KeyLocked'
 ])
 
 /** Keeps the launcher from counting a failed start against the release, if the operator must mend the cause. */

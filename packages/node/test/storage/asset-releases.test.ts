@@ -47,12 +47,19 @@ function createPeer() {
       log: { warn: () => undefined }
     })
   const peer = {
-    ...{ state, directory, create, nowMs: 0, verified: '', releases: create() },
+    state,
+    directory,
+    create,
+    nowMs: 0,
+    verified: '',
+    releases: create(),
     /** Runs a version, and also serves the others. */
     run(running: number, ...others: number[]): void {
       state.running = running
       const entries = numbers.map(version => ({
-        ...{ version, chainId: '', className: '' },
+        version,
+        chainId: '',
+        className: '',
         ...([running, ...others].includes(version)
           ? { state: 'served' as const, revision: classAt(log, lineage, version).revision }
           : { state: 'notYet' as const })

@@ -180,7 +180,9 @@ function listAccesses(
   if (image !== undefined && hasContainers(job.process) && uid !== undefined && uid !== (image.uid ?? 0))
     plans.push({ ...job.process, image: { ...image, uid } })
   return plans.map(process => ({
-    ...{ dialect, signal, bytesLeft: outputBytesMax },
+    dialect,
+    signal,
+    bytesLeft: outputBytesMax,
     measureRoomBytes: job.overlays?.size ? () => measureOverlayRoomBytes(job) : undefined,
     start: database =>
       processes.exec({ ...job, process }, buildClient(server, database), undefined, new AbortController())

@@ -44,7 +44,9 @@ class HelperProcess implements FileHelper {
   #start() {
     const entry = fileURLToPath(new URL('../../dist/bundled/helper-process.js', import.meta.url))
     const child = spawn('env', [...this.#users, process.execPath, entry], {
-      ...{ env, detached: true, serialization: 'advanced' },
+      env,
+      detached: true,
+      serialization: 'advanced',
       stdio: ['ignore', 'ignore', 'ignore', 'ipc', ...hideDescriptors(4)]
     })
     const channel = new Channel(message => child.send(message))

@@ -142,7 +142,9 @@ function inImage(
   for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })
   const signal = Object.hasOwn(constants.signals, stopSignal) ? (stopSignal as NodeJS.Signals) : 'SIGTERM'
   return {
-    ...{ cwd, data: pathOf('data'), previous: view.previous },
+    cwd,
+    data: pathOf('data'),
+    previous: view.previous,
     folders: view.folders.map(each => ({ ...each, path: pathOf(each.name) })),
     reach: { ...view.reach, image: { ...root, mounts: [...mounts, ...further], stopSignal: signal } }
   }

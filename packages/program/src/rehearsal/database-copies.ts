@@ -144,7 +144,11 @@ async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabas
   const ofServer = `/usr/lib/postgresql/${real.major}/bin:/usr/pgsql-${real.major}/bin:${PATH}`
   const start = (argv: readonly string[], path: string, ...write: string[]) =>
     launcher.start({
-      ...{ argv, cwd, version, source: 'check', env: { ...env, PATH: path } },
+      argv,
+      cwd,
+      version,
+      source: 'check',
+      env: { ...env, PATH: path },
       reach: { ...reach, write: [cwd, ...write] }
     })
   const run = async (argv: readonly string[], path = PATH): Promise<void> =>

@@ -113,8 +113,17 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
 }
 
 const unmeasured = {
-  ...{ files: 0, entries: 0, entriesAfter: 0, unread: [], bytesBefore: 0, bytesAfter: 0, diskBytes: 0 },
-  ...{ copyMs: 0, transformMs: 0, pauseMs: 0, elapsedMs: 0 }
+  files: 0,
+  entries: 0,
+  entriesAfter: 0,
+  unread: [],
+  bytesBefore: 0,
+  bytesAfter: 0,
+  diskBytes: 0,
+  copyMs: 0,
+  transformMs: 0,
+  pauseMs: 0,
+  elapsedMs: 0
 }
 
 /** Whether a plain copy, with a wait for each first start, could give no better result. */
@@ -173,8 +182,13 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
       : { calls: 0, unchecked: [], failures: [skipped] })
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
-    ...{ ...unmeasured, stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs },
-    ...{ ...outcome, ...defined({ roundTrip, replay, count }) },
+    ...unmeasured,
+    stateVersion: init.serving.meta.current,
+    files,
+    bytesBefore: bytes,
+    copyMs,
+    ...outcome,
+    ...defined({ roundTrip, replay, count }),
     // An overlay has only the written files, some of which replace old ones.
     bytesAfter: overlaidBytes + (outcome.bytesAfter ?? 0),
     ...overlap,

@@ -7,7 +7,10 @@ type Tables = Record<string, number | Partial<TableInventory>>
 
 function databases(all: Record<string, Tables>, ...gaps: string[]): Inventory {
   const toTable = ([name, table]: [string, Tables[string]]) => ({
-    ...{ name, rows: 100, parents: [], columns: [] },
+    name,
+    rows: 100,
+    parents: [],
+    columns: [],
     ...(typeof table === 'number' ? { rows: table } : table)
   })
   return {

@@ -86,9 +86,23 @@ describe('files that a service controls', needs('Linux'), () => {
   })
 
   it.each([
-    ...['data', 'data/sub', 'data/.instar-moved', 'data/.instar-peer', 'files', 'files/old', 'files/new'],
-    ...['occupant', 'snapshot', 'snapshot/files', 'stamp', 'stamp/last', 'stamp/last.new'],
-    ...['CURRENT', 'LOCK', '000003.log', '000001.dbtmp']
+    'data',
+    'data/sub',
+    'data/.instar-moved',
+    'data/.instar-peer',
+    'files',
+    'files/old',
+    'files/new',
+    'occupant',
+    'snapshot',
+    'snapshot/files',
+    'stamp',
+    'stamp/last',
+    'stamp/last.new',
+    'CURRENT',
+    'LOCK',
+    '000003.log',
+    '000001.dbtmp'
   ])(
     'lead no operation outside through %s',
     async name => {

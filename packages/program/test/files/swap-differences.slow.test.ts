@@ -34,9 +34,17 @@ const paths = [
   '$(printf "\\377")'
 ]
 const changes = [
-  ...['echo $n >> $p', 'printf $n | dd of=$p conv=notrunc; touch -d 2020-01-01 $p', 'rm -rf $p', 'mkdir -p $p'],
-  ...['ln -f $p $q', 'ln -sfn $n $p', 'mv -T $p t && mv -T $q $p; mv -T t $q', 'cp -a $p t && mv -T t $p'],
-  ...['chmod 7$((n % 8))0 $p', 'chown -h $n $p', 'truncate -s 2M $p']
+  'echo $n >> $p',
+  'printf $n | dd of=$p conv=notrunc; touch -d 2020-01-01 $p',
+  'rm -rf $p',
+  'mkdir -p $p',
+  'ln -f $p $q',
+  'ln -sfn $n $p',
+  'mv -T $p t && mv -T $q $p; mv -T t $q',
+  'cp -a $p t && mv -T t $p',
+  'chmod 7$((n % 8))0 $p',
+  'chown -h $n $p',
+  'truncate -s 2M $p'
 ]
 
 // /dev/shm is another file system than that of the snapshots, and its times prove nothing.

@@ -9,8 +9,12 @@ const admin = { ...port, name: 'admin', inside: { host: '10.0.2.100', port: 81 }
 function build(fields: Partial<ProgramPlan>, values: Partial<Parameters<typeof toCommandLine>[1]> = {}) {
   const process = mainProcessOf({ ...plainProgram, ...fields })
   return toCommandLine(process.run, {
-    ...{ process, data: '/data', folders: [{ name: 'media', path: '/media' }], endpoints: [port, admin] },
-    ...{ config: { SET: 'a', EMPTY: '' }, configNames: ['SET', 'EMPTY', 'UNSET'] },
+    process,
+    data: '/data',
+    folders: [{ name: 'media', path: '/media' }],
+    endpoints: [port, admin],
+    config: { SET: 'a', EMPTY: '' },
+    configNames: ['SET', 'EMPTY', 'UNSET'],
     databases: { placeholders: { db: 'address' }, env: { DB_URL: 'url' } },
     ...values
   })

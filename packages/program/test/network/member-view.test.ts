@@ -4,7 +4,11 @@ import { viewOfMembers } from '../../src/network/member-view.js'
 
 test('a list that is too long for one argument gets an error that names the file instead', async () => {
   const list = Array.from({ length: 10_000 }, (_, i) => ({
-    ...{ id: `${i}`, name: '', class: 'Set', labels: {}, isSelf: i === 0 },
+    id: `${i}`,
+    name: '',
+    class: 'Set',
+    labels: {},
+    isSelf: i === 0,
     endpoints: { port: '127.43.123.192:63214' }
   }))
   const program = { config: [], run: ['{members.port}'] } as never

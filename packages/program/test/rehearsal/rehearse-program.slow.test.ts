@@ -46,8 +46,13 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
   )
   onTestFinished(() => runner.stop().then(() => rm(paths.root, { recursive: true })))
   const program: ProgramPlan = {
-    ...{ bundle: '', run: writer, ready: ['test', '-s', '{media}/log'], migrate },
-    ...{ config: [], endpoints: {}, volumes: { media: { kind: 'folder' } } },
+    bundle: '',
+    run: writer,
+    ready: ['test', '-s', '{media}/log'],
+    migrate,
+    config: [],
+    endpoints: {},
+    volumes: { media: { kind: 'folder' } },
     ...parts
   }
   const step = { from: 1, to: 2, program, transform: 'whole', fromRevision: 1, toRevision: 1 }
@@ -58,8 +63,12 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
   const meta = await switchProgram({ ...shared, stateDirectory: paths.state, clock: new SwitchClock() })
 
   const result = await rehearseProgram({
-    ...{ ...shared, plan: planOf(2, [step]), serving: { plan: shared.plan, meta, facades: [] } },
-    ...{ log, scratch: new ScratchFolder(paths.scratch), onProgress: () => undefined },
+    ...shared,
+    plan: planOf(2, [step]),
+    serving: { plan: shared.plan, meta, facades: [] },
+    log,
+    scratch: new ScratchFolder(paths.scratch),
+    onProgress: () => undefined,
     ...(reads && { replays: true, sample: () => reads }),
     visit: () => Promise.reject(new Error('this program has no module'))
   })
@@ -113,13 +122,11 @@ it.for([0, 1])(
     console.log(fs.readFileSync(log, 'utf8'))
     net.createServer(socket => socket.on('data', bytes => (fs.appendFileSync(log, bytes), console.log('' + bytes), socket.end()))).listen(process.argv[2])`
     const read: SampledRead = {
-      ...{
-        route: 'GET /',
-        revision: 1,
-        hasSameCaller: () => true,
-        withoutCredentials: () => undefined,
-        follow: () => undefined
-      },
+      route: 'GET /',
+      revision: 1,
+      hasSameCaller: () => true,
+      withoutCredentials: () => undefined,
+      follow: () => undefined,
       async send({ connect }) {
         await once((await connect('port')!).end('a-session').resume(), 'close')
         return { status: 200, contentType: '', body: Buffer.from('page') }

@@ -13,7 +13,12 @@ import { image, plainProgram } from '../jobs.js'
 
 const createLauncher = (write: readonly string[] = []) => ({ sandbox: { write } as Sandbox })
 const stateAt = (current: number): StateMeta => ({
-  ...{ format: 1, network: '', current, chainId: '', revision: 1, generation: current },
+  format: 1,
+  network: '',
+  current,
+  chainId: '',
+  revision: 1,
+  generation: current,
   spaces: { object: `s${current}`, past: {}, future: {} }
 })
 

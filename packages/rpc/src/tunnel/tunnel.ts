@@ -55,7 +55,9 @@ export class Tunnel {
     const { transport } = init
     this.#init = init
     this.#queue = new SendQueue({
-      ...{ transport, sendBytes: 2 * partBytesMax, now: () => performance.now() },
+      transport,
+      sendBytes: 2 * partBytesMax,
+      now: () => performance.now(),
       isBusy: () => true,
       onFlushed: () => this.#wake()
     })

@@ -38,7 +38,9 @@ const systemMounts = [
  * succeed and do nothing. The first probe then comes after two hours.
  */
 const lateKeepAlive = {
-  ...{ names: ['setsockopt'], action: 'SCMP_ACT_ERRNO', errnoRet: 0 },
+  names: ['setsockopt'],
+  action: 'SCMP_ACT_ERRNO',
+  errnoRet: 0,
   args: [6, 4].map((value, i) => ({ index: i + 1, value, op: 'SCMP_CMP_EQ' }))
 }
 
@@ -63,7 +65,9 @@ export function toRuntimeFiles(
     ...image.mounts.map(({ from, to, isReadOnly }) => bind(from, to, isReadOnly))
   ]
   const spec = {
-    ...{ ociVersion: '1.0.2', root: { path: rootPath, readonly: readOnly }, hostname },
+    ociVersion: '1.0.2',
+    root: { path: rootPath, readonly: readOnly },
+    hostname,
     process: toProcess(command, image, container),
     // Outer folders come first.
     mounts: [...systemMounts, ...own.sort((a, b) => a.destination.length - b.destination.length)],
@@ -88,7 +92,10 @@ export function toProcess(
   const kept = defaultCapabilities.filter(name => !droppedCapabilities.includes(name))
   const bounding = [...kept, ...capabilities].map(name => `CAP_${name}`)
   return {
-    ...{ args: argv, cwd, terminal: terminal !== undefined, noNewPrivileges: true },
+    args: argv,
+    cwd,
+    terminal: terminal !== undefined,
+    noNewPrivileges: true,
     consoleSize: terminal && { width: terminal.columns, height: terminal.rows },
     env: Object.entries({ HOSTNAME: hostname ?? machineName(), ...env } as typeof env).flatMap(([name, value]) =>
       value === undefined ? [] : `${name}=${value}`

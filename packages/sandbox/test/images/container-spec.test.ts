@@ -23,7 +23,10 @@ function build(settings: Partial<ContainerSettings> = {}, mounts: ImageRoot['mou
 describe('a container', () => {
   it('has its own root, name and namespaces', () => {
     expect(build({ hostname: 'db' }).spec).toMatchObject({
-      ...{ ociVersion: '1.0.2', root: { path: '/instar/root' }, hostname: 'db', process: { args: ['serve', '-v'] } },
+      ociVersion: '1.0.2',
+      root: { path: '/instar/root' },
+      hostname: 'db',
+      process: { args: ['serve', '-v'] },
       linux: { namespaces: [{ type: 'pid' }, { type: 'mount' }, { type: 'ipc' }, { type: 'uts' }] }
     })
   })
@@ -110,7 +113,11 @@ describe('a process in a container', () => {
 
   it('has no capability as an ordinary user, and cannot gain one', () => {
     expect(toProcess(command, { ...image, uid: 70, gid: 71 }, { files: {}, groups: [44] })).toEqual({
-      ...{ args: ['serve', '-v'], cwd: '/', terminal: false, noNewPrivileges: true, env: [`HOSTNAME=${hostname()}`] },
+      args: ['serve', '-v'],
+      cwd: '/',
+      terminal: false,
+      noNewPrivileges: true,
+      env: [`HOSTNAME=${hostname()}`],
       user: { uid: 70, gid: 71, umask: 0o022, additionalGids: [44] },
       capabilities: { bounding: usual }
     })

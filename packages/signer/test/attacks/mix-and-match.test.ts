@@ -116,8 +116,10 @@ describe('a halt hidden behind a concurrent snapshot', () => {
       ),
       // Two signers write a snapshot each. One signer has seen only the new halt document, the other only the new targets document.
       await signHalt(2, [orderAt(governed.state, 1)], keysOf(governed).halt),
-      ...[await signSnapshot(2, { halt: 2 }, one!.s), await signTimestamp(2, 2, one!.t)],
-      ...[await signSnapshot(3, 2, other!.s), await signTimestamp(3, 3, other!.t)]
+      await signSnapshot(2, { halt: 2 }, one!.s),
+      await signTimestamp(2, 2, one!.t),
+      await signSnapshot(3, 2, other!.s),
+      await signTimestamp(3, 3, other!.t)
     ]
     for (const order of [documents, documents.toReversed(), [...documents.slice(3), ...documents.slice(0, 3)]]) {
       const state = settled(governed.state, order)

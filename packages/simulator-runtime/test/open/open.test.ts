@@ -325,7 +325,13 @@ describe('the state of a peer', () => {
     return host
   }
   const request = (method: string, ...args: string[]): CallRequest => ({
-    ...{ revision: 1, version: 1, method, args: encodeValue(args), seq: 0, doneBelow: 0, remainingMs: 1000 },
+    revision: 1,
+    version: 1,
+    method,
+    args: encodeValue(args),
+    seq: 0,
+    doneBelow: 0,
+    remainingMs: 1000,
     caller: 'a test',
     signal: new AbortController().signal
   })

@@ -40,7 +40,11 @@ function callAt(bundle: string, map: Mapping | undefined, [current, highest]: [n
 /** Starts a host, makes one call, and stops the host. */
 async function callOnce(plans: TestPlans, plan: HostPlan, call: Call): Promise<unknown> {
   const host = new HostRuntime({
-    ...{ plan, network: 'ab'.repeat(32), stateDirectory: directory, now: Date.now, random: Math.random },
+    plan,
+    network: 'ab'.repeat(32),
+    stateDirectory: directory,
+    now: Date.now,
+    random: Math.random,
     load: ref => plans.load(ref),
     log: { info: () => undefined, warn: () => undefined },
     onProgress: () => undefined,

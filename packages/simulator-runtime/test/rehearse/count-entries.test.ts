@@ -41,7 +41,10 @@ async function count(stored: Stored, upgrade: TestObjectInit['versions'][1], dec
 
 async function losses(stored: Stored, transform: Transform | EntriesTransform, declared?: string[]) {
   const upgrade = defineUpgrade({
-    ...{ from, to: defineClass(to, Idle), past: Idle, transform },
+    from,
+    to: defineClass(to, Idle),
+    past: Idle,
+    transform,
     future: { implementation: Idle, initialize: state => state.put('edited', 2) }
   })
   return (await count(stored, upgrade, declared))?.losses.map(each => `${each.name} ${each.before} → ${each.after}`)

@@ -247,7 +247,8 @@ describe('a rehearsal of a reverse transform', () => {
       throw new Error('no number')
     }
     await expect(rehearsed()).rejects.toMatchObject({
-      ...{ code: 'TransformFailed', message: expect.stringMatching(says) as unknown }
+      code: 'TransformFailed',
+      message: expect.stringMatching(says) as unknown
     })
   })
 })

@@ -12,10 +12,23 @@ const tree = (leaf: z.ZodType) => {
   return node
 }
 const different = [
-  ...[z.string(), z.string().max(5), z.string().max(6), z.email(), z.string().optional(), z.string().trim(), z.int()],
-  ...[v.object({ a: v.date() }), v.object({ a: v.date(), b: v.optional(v.date()) }), v.pipe(v.string(), v.uuid())],
-  ...[mini.enum(['a']), mini.enum(['a', 'b']), mini.array(mini.bigint()), mini.tuple([mini.bigint()])],
-  ...[type({ a: 'number > 0' }), tree(z.string()), tree(z.number())]
+  z.string(),
+  z.string().max(5),
+  z.string().max(6),
+  z.email(),
+  z.string().optional(),
+  z.string().trim(),
+  z.int(),
+  v.object({ a: v.date() }),
+  v.object({ a: v.date(), b: v.optional(v.date()) }),
+  v.pipe(v.string(), v.uuid()),
+  mini.enum(['a']),
+  mini.enum(['a', 'b']),
+  mini.array(mini.bigint()),
+  mini.tuple([mini.bigint()]),
+  type({ a: 'number > 0' }),
+  tree(z.string()),
+  tree(z.number())
 ]
 
 test('each change of a type changes the fingerprint, in every library', () => {

@@ -85,7 +85,14 @@ export class QueryRunner {
     if (plan?.()?.object.program !== undefined)
       throw new CallError('Disallowed', { message: `${className} is a program, and only a class can be watched` })
     const header: HostCallHeader = {
-      ...{ version, className, method, revision, caller, seq: 0, doneBelow: 0, watchId: number },
+      version,
+      className,
+      method,
+      revision,
+      caller,
+      seq: 0,
+      doneBelow: 0,
+      watchId: number,
       remainingMs: isRerun ? rerunMs : remainingMs,
       takeJudged: isRerun ? outcome => this.#takeJudged(`${method}/${revision}`, outcome) : undefined
     }

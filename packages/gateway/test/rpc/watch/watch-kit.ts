@@ -81,7 +81,10 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
   }
 
   return {
-    ...{ subscriptions, record, used, watch },
+    subscriptions,
+    record,
+    used,
+    watch,
     setRoute: (version: number, route: Partial<VersionRoute>) => Object.assign(entries[version - 1] ?? {}, route),
     tick: (): void => {
       monoMs += 1000

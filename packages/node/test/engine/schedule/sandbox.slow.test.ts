@@ -6,8 +6,13 @@ import { evaluateSchedule } from '../../../src/engine/schedule/evaluate-schedule
 import { ScheduleSandbox } from '../../../src/engine/schedule/sandbox.js'
 
 const inputs: ScheduleInputs = {
-  ...{ version: 2, nowMs: Date.parse('2030-07-06T00:30:00Z'), approved: false, stableMs: 1000 },
-  ...{ members: [], counts: [], isWholeClass: false },
+  version: 2,
+  nowMs: Date.parse('2030-07-06T00:30:00Z'),
+  approved: false,
+  stableMs: 1000,
+  members: [],
+  counts: [],
+  isWholeClass: false,
   self: { peer: 'me', class: 'Set', groups: [], labels: {}, running: 1, place: 0.5, callsPerSecond: 0, readyMs: 0 }
 }
 const moduleOf = (body: string): string =>

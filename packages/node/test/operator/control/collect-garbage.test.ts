@@ -19,17 +19,16 @@ beforeEach(async () => {
   facts = []
   kept = undefined
   state = createPeerState({
-    ...{
-      peer: 'p',
-      className: 'Counter',
-      groups: [],
-      labels: {},
-      instar: '1',
-      alone: true,
-      archive: true,
-      namedPeers: new Set<string>()
-    },
-    ...{ timing: defaultTiming, policy: defaultPolicy }
+    peer: 'p',
+    className: 'Counter',
+    groups: [],
+    labels: {},
+    instar: '1',
+    alone: true,
+    archive: true,
+    namedPeers: new Set<string>(),
+    timing: defaultTiming,
+    policy: defaultPolicy
   })
   Object.assign(state, { started: true, lineage: { className: 'Counter', since: 1 } })
 })
@@ -98,6 +97,7 @@ test('refuses while the host is being switched, and stops waiting when the reque
   await expect(asked).rejects.toMatchObject({ code: 'Stopped' })
   Object.assign(state.host, { switching: {} })
   await expect(collection().collect({ dryRun: true }, here)).rejects.toMatchObject({
-    ...{ code: 'BadInput', message: expect.stringContaining('its host process is being replaced') as unknown }
+    code: 'BadInput',
+    message: expect.stringContaining('its host process is being replaced') as unknown
   })
 })

@@ -106,8 +106,16 @@ const someRehearsal: RehearsalReport = {
 export const someOverview: Overview = { summary: 'Version 2 is rolling out.', level: 'busy', reached: '', releases: [] }
 
 export const someRollOut: RollOut = {
-  ...{ version: 2, title: 'Colours', notes: '', createdAt: '2026-01-01T00:00:00.000Z', signedBy: [], upgrades: [] },
-  ...{ outcome: 'underWay', summary: someOverview.summary, actions: [], commands: [] },
+  version: 2,
+  title: 'Colours',
+  notes: '',
+  createdAt: '2026-01-01T00:00:00.000Z',
+  signedBy: [],
+  upgrades: [],
+  outcome: 'underWay',
+  summary: someOverview.summary,
+  actions: [],
+  commands: [],
   states: { waiting: 0, upgrading: 1, trial: 0, committed: 0, failed: 0, stopped: 0 },
   peers: [
     { peer: '12D3KooWother', class: 'Set', running: 1, state: 'upgrading', detail: 'copying', reachable: true, wave: 0 }

@@ -38,15 +38,13 @@ const header = (version: number, method: string): CallHeader => ({
 function setUp() {
   const calls = new CallRecord({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 })
   const state = createPeerState({
-    ...{
-      peer: 'me',
-      className: 'Set',
-      groups: [],
-      labels: {},
-      instar: '0.0.0',
-      alone: true,
-      namedPeers: new Set<string>()
-    },
+    peer: 'me',
+    className: 'Set',
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: true,
+    namedPeers: new Set<string>(),
     timing: defaultTiming,
     policy: defaultPolicy,
     archive: false

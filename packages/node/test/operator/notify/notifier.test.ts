@@ -17,14 +17,26 @@ function withQueue() {
   writeFileSync(path, JSON.stringify({ reported: nothingReported(), queue, attempts: 0, missed: 0 }))
   async function start(command: string, timing: Partial<Timing> = {}): Promise<Notifier> {
     const state = createPeerState({
-      ...{ peer: 'p', className: undefined, groups: [], labels: {}, instar: '0.3.0', alone: true, archive: false },
-      ...{ namedPeers: new Set<string>(), policy: defaultPolicy },
+      peer: 'p',
+      className: undefined,
+      groups: [],
+      labels: {},
+      instar: '0.3.0',
+      alone: true,
+      archive: false,
+      namedPeers: new Set<string>(),
+      policy: defaultPolicy,
       timing: { ...defaultTiming, retryMinMs: 1, retryMaxMs: 1, ...timing }
     })
     const ignore = (): void => undefined
     const notifier = new Notifier({
-      ...{ command: `cd ${folder}; ${command}`, path, network: 'n', log: { warn: ignore } },
-      ...{ state: () => state, problems: () => [], onChange: ignore }
+      command: `cd ${folder}; ${command}`,
+      path,
+      network: 'n',
+      log: { warn: ignore },
+      state: () => state,
+      problems: () => [],
+      onChange: ignore
     })
     onTestFinished(() => notifier.stop())
     await notifier.start()

@@ -13,8 +13,16 @@ const releasedMs = Date.parse(versions(2)[1]!.descriptor.createdAt)
 async function observer(newest = 2) {
   const folder = await mkdtemp(join(tmpdir(), 'instar-history-'))
   const state = createPeerState({
-    ...{ peer: 'self', className: 'Counter1', groups: [], labels: {}, instar: '', alone: false, archive: false },
-    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+    peer: 'self',
+    className: 'Counter1',
+    groups: [],
+    labels: {},
+    instar: '',
+    alone: false,
+    archive: false,
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    namedPeers: new Set<string>()
   })
   const log = versions(newest)
   Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })

@@ -33,8 +33,16 @@ interface Variant {
 /** Creates the knowledge of a peer that waits for version 2. The other members have the ids m0, m1 and so on. */
 function know(members: ReadonlyArray<readonly [Phase, Variant?]>) {
   const state = createPeerState({
-    ...{ peer: 'self', className: 'Counter1', groups: [], labels: {}, instar: '', alone: false, archive: false },
-    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+    peer: 'self',
+    className: 'Counter1',
+    groups: [],
+    labels: {},
+    instar: '',
+    alone: false,
+    archive: false,
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    namedPeers: new Set<string>()
   })
   Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })
   state.versions.set(2, newProgress(2, 'waiting', now.wallMs))
@@ -79,7 +87,12 @@ test.each([
 })
 
 const listedVariants: Array<NonNullable<Variant['listed']>> = [
-  ...[{ reason: 'a' }, { reason: 'b' }, { doubt: 'c' }, { code: 'approval' }, { code: 'skipped' }, { needs: 'disk' }],
+  { reason: 'a' },
+  { reason: 'b' },
+  { doubt: 'c' },
+  { code: 'approval' },
+  { code: 'skipped' },
+  { needs: 'disk' },
   ...['isBlocked', 'hasFailed', 'isCaught', 'keepsCrashing', 'failsCalls', 'isExcused'].map(flag => ({ [flag]: true })),
   ...(['peers', 'failures', 'approval', 'time'] as const).map(kind => ({ wait: { kind } })),
   { wait: { kind: 'time', untilMs: now.wallMs + 1e7 } }

@@ -97,8 +97,12 @@ test('a setting is stored until an empty value removes it', async () => {
   await set('metrics=9464', 'upnp=true', 'relay=false', 'bundleMbits.up=0.5', 'bundleMbits.down=8')
   await set('timing.heapMiB=64', `policy.windows=${JSON.stringify([window])}`, 'relay.mbits=')
   expect(await set()).toMatchObject({
-    ...{ metrics: { host: '127.0.0.1', port: 9464 }, upnp: true, relay: false, bundleMbits: { up: 0.5, down: 8 } },
-    ...{ timing: { heapMiB: 64 }, policy: { windows: [window] } }
+    metrics: { host: '127.0.0.1', port: 9464 },
+    upnp: true,
+    relay: false,
+    bundleMbits: { up: 0.5, down: 8 },
+    timing: { heapMiB: 64 },
+    policy: { windows: [window] }
   })
   await set('metrics=', 'upnp=', 'relay.mbits=10', 'bundleMbits.up=', 'http.version=')
   const { metrics, upnp, relay, bundleMbits } = await set()

@@ -15,7 +15,13 @@ const hour = 3_600_000
 /** Creates the state of a peer that runs version 1, has introduced version 2, and knows no other peers. */
 function stateOf(): PeerState {
   const state = createPeerState({
-    ...{ peer: 'self', className: 'IntSet', groups: [], labels: {}, instar: '0.0.0', alone: false, archive: false },
+    peer: 'self',
+    className: 'IntSet',
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: false,
+    archive: false,
     timing: defaultTiming,
     policy: defaultPolicy,
     namedPeers: new Set()

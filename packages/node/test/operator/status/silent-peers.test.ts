@@ -9,14 +9,27 @@ const minute = 60 * second
 const now = { wallMs: Date.parse('2026-03-01T12:00:00Z'), monoMs: 10 ** 9 }
 const year = 365 * 24 * 60 * minute
 const certificate: Admission = {
-  ...{ by: 'certificate', fromMs: 0, untilMs: now.wallMs + year, class: 'IntSet', groups: [], serial: '' }
+  by: 'certificate',
+  fromMs: 0,
+  untilMs: now.wallMs + year,
+  class: 'IntSet',
+  groups: [],
+  serial: ''
 }
 
 /** Creates the state of a peer that knows some others. All of them announced something a minute ago. */
 function stateOf(others: number, admission = certificate): PeerState {
   const state = createPeerState({
-    ...{ peer: 'self', className: 'IntSet', groups: [], labels: {}, instar: '0.0.0', alone: false, archive: false },
-    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+    peer: 'self',
+    className: 'IntSet',
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: false,
+    archive: false,
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    namedPeers: new Set<string>()
   })
   state.lineage = { since: 1, className: 'IntSet' }
   for (let i = 1; i <= others; i++) {
@@ -70,7 +83,9 @@ test('a silent peer is reported only once if something waits for it', () => {
 
 test('reports silent peers for which old versions are still served, and when that ends', () => {
   const need = (version: number, ...peers: number[]) => ({
-    ...{ version, reason: 'some peers may still run it', notAfterMs: now.wallMs + 20 * minute },
+    version,
+    reason: 'some peers may still run it',
+    notAfterMs: now.wallMs + 20 * minute,
     peers: peers.map(i => ({ peer: nameOf(i), floor: version, countsUntilMs: now.wallMs + year }))
   })
   const needs = [need(1, 3), need(2, 3, 1), need(3, 3, 1, 2)]

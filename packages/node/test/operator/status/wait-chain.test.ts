@@ -10,8 +10,16 @@ type Wait = Announcement['versions'][number]['wait']
 /** Creates the state of a peer whose known peers have each announced why they are waiting to upgrade to version 2. */
 function stateWith(others: Readonly<Record<string, { reason: string; wait: Wait }>>): PeerState {
   const state = createPeerState({
-    ...{ peer: 'self', className: 'Set', groups: [], labels: {}, instar: '0.0.0', alone: false, archive: false },
-    ...{ namedPeers: new Set<string>(), timing: defaultTiming, policy: defaultPolicy }
+    peer: 'self',
+    className: 'Set',
+    groups: [],
+    labels: {},
+    instar: '0.0.0',
+    alone: false,
+    archive: false,
+    namedPeers: new Set<string>(),
+    timing: defaultTiming,
+    policy: defaultPolicy
   })
   for (const [peer, why] of Object.entries(others)) {
     const versions = [{ version: 2, chainId: '', phase: 'waiting', ...why }]
@@ -29,7 +37,10 @@ it('follows the chain of waiting peers up to the one that waits for a point in t
   expect(waitChain(state, 2, 'ben', now).chain).toEqual([
     { peer: 'ben', phase: 'waiting', reason: 'rolling: 1 at a time', kind: 'peers' },
     {
-      ...{ peer: 'cleo', phase: 'waiting', reason: 'window: opens Saturday 02:00 (UTC)', kind: 'time' },
+      peer: 'cleo',
+      phase: 'waiting',
+      reason: 'window: opens Saturday 02:00 (UTC)',
+      kind: 'time',
       until: '1970-01-01T00:00:01.000Z'
     }
   ])
